@@ -110,7 +110,8 @@ function diagnoseApplication(failure: ConvergeFailure, regionIds: readonly strin
   if (byClock) return byClock;
   const byNeeds = diagnoseByNeeds(failure, regionIds[0] === "server");
   if (about === TEMPORARY_REVERT) return joinCauses([byNeeds, HARMLESS_REVERT]);
-  if (!harm) return joinCauses([byNeeds]);
+  // A counterexample that is not minimal has many concurrent writes, and some of them tie by chance.
+  if (!harm || (harm.fate === "tie" && failure.shrinkingCutShort)) return joinCauses([byNeeds]);
   const traced = describeHarm(harm, regionIds);
   // If the failure needs no fault, omit the generic diagnosis in favour of the one that traces the lost or resurrected
   // value. The generic one advises declaring that the server removes data, which would only hide a resurrected value.

@@ -74,11 +74,11 @@ test.each([
 
 test("an app that rejects timestamps far in the future passes, with a note that disappears once maxClockSkewMs is set", async () => {
   const guard = expect.objectContaining({ message: expect.stringContaining("maxClockSkewMs") });
-  expect(await search("apps/states", { guards: true })).toMatchObject({
+  expect(await search("apps/states", { guards: true }, { schedules: 200 })).toMatchObject({
     status: "passed",
     limits: expect.arrayContaining([guard]),
   });
-  const { status, limits } = await search("apps/states", { guards: true, maxClockSkewMs: 50_000 });
+  const { status, limits } = await search("apps/states", { guards: true, maxClockSkewMs: 50_000 }, { schedules: 200 });
   expect([status, limits]).toEqual(["passed", []]);
 });
 

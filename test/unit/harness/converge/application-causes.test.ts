@@ -41,6 +41,13 @@ test("a fault's advice is given only if the run passes without that fault", () =
   ]);
 });
 
+test("two equal stamps are blamed only in a counterexample that has been shrunk", () => {
+  const harm = { fate: "tie", value: "v1", rival: "v2", stamp: "version: 2", writer: 1, reader: 2 };
+  const advise = (shrinkingCutShort) =>
+    diagnose({ ...failureOf(["edit()"], "DIVERGED"), harm, shrinkingCutShort }, ["server", "cai", "iad"]).fix;
+  expect([advise(false), advise(true)]).toEqual([expect.stringContaining("break ties"), undefined]);
+});
+
 test("the advice for a sync failure suggests the syncChangesView option only if the app has a server", () => {
   expect(diagnose(failureOf(["add()"]), ["server", "cai"]).fix).toContain("syncChangesView");
   expect(diagnose(failureOf(["add()"]), ["fra", "cai"]).fix).toBeUndefined();
