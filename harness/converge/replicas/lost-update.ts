@@ -57,7 +57,7 @@ export async function checkForLostUpdate(execution: ScheduleExecution): Promise<
       serial: serial.map(({ views }) => views),
       alone: alone.map(({ views }) => views),
     };
-    if (removeSameItems(outcomes)) return world.coverage.count("concurrent pairs");
+    if (removeOrMoveSameItems(outcomes)) return world.coverage.count("concurrent pairs");
     lost = pair.filter((act, side) => isUpdateLost(outcomes, pair, side) && !wasRejectedByServer(act, alone[side]!));
     damage = findDamage(outcomes);
     if (damage) lost = pair;
@@ -134,16 +134,19 @@ function hasWonConflict({ concurrent, before, serial, alone }: ViewsByExecutionO
 }
 
 /**
- * True if both actions only removed the same items. Sequentially, an action that picks an item by its position would
- * remove a second one, but the users meant the same.
+ * True if both actions only removed or moved the same items. Sequentially, an action that picks an item by its position
+ * would affect a second one, but the users meant the same.
  */
-function removeSameItems({ concurrent, before, alone }: ViewsByExecutionOrder): boolean {
+function removeOrMoveSameItems({ concurrent, before, alone }: ViewsByExecutionOrder): boolean {
   const [had, has] = [listGeneratedStrings(before), listGeneratedStrings(concurrent)];
   const removesValue = had.some((value) => !has.includes(value)) && has.every((value) => had.includes(value));
   // An editor may remove a single character, which leaves the values around it in pieces.
   const isRemoval = removesValue || countCharacters(concurrent) < countCharacters(before);
-  return isRemoval && alone.every((views) => !differsFromAll(concurrent, views));
+  const isMove = same(listSortedLeaves(concurrent), listSortedLeaves(before));
+  return (isRemoval || isMove) && alone.every((views) => !differsFromAll(concurrent, views));
 }
+
+const listSortedLeaves = (view: unknown): string[] => listKeysAndPrimitives(view).map(String).sort();
 
 const countCharacters = (view: unknown): number =>
   sum(listKeysAndPrimitives(view), (leaf) => (typeof leaf === "string" ? leaf.length : 0));

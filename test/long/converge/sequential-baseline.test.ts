@@ -17,6 +17,7 @@ test.each([
   ["shop", { losesNoUpdate: true, design: "counter" }],
   ["shop", { losesNoUpdate: true, design: "randomIds" }],
   ["shop", { clock: "wall", maxClockSkewMs: 0 }],
+  ["columns", {}],
   ["home", {}],
   ["ledger", { restarts: true, repeatsRequests: true, checks: true }],
   ["ledger", { client: "retrying", restarts: true, checks: true }],
