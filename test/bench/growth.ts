@@ -143,7 +143,11 @@ const longRun: Benchmark = {
     return await measureGrowth(20 * seconds, "jobs", async (jobs) => ({
       lock: await measure(["lock", ...describeLoad(jobs, seconds)]),
       report: await measure(["report"]),
-      check: await measure(["check"]),
+      check: await measureCpuSeconds(async () => {
+        const { exitCode, all } = await start(["check"], { cwd: folder.path, reject: false, all: true });
+        // A long run keeps the history of only its last round, so `check` is UNKNOWN about the others.
+        strictEqual(exitCode, sized(2, 0), String(all));
+      }),
     }));
   },
 };
