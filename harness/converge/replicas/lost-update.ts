@@ -1,4 +1,3 @@
-import { sum } from "../../statistics/sums.ts";
 import { DUPLICATED_ITEM, LOST_FIELD } from "../oracles/registry.ts";
 import { same, show, showBeside } from "../values.ts";
 import { differsFromAll, splitByKeyOrIndex } from "./compare-views.ts";
@@ -140,16 +139,17 @@ function hasWonConflict({ concurrent, before, serial, alone }: ViewsByExecutionO
 function removeOrMoveSameItems({ concurrent, before, alone }: ViewsByExecutionOrder): boolean {
   const [had, has] = [listGeneratedStrings(before), listGeneratedStrings(concurrent)];
   const removesValue = had.some((value) => !has.includes(value)) && has.every((value) => had.includes(value));
-  // An editor may remove a single character, which leaves the values around it in pieces.
-  const isRemoval = removesValue || countCharacters(concurrent) < countCharacters(before);
-  const isMove = same(listSortedLeaves(concurrent), listSortedLeaves(before));
-  return (isRemoval || isMove) && alone.every((views) => !differsFromAll(concurrent, views));
+  const isRemovalOrMove = removesValue || addsNothing(before, concurrent);
+  return isRemovalOrMove && alone.every((views) => !differsFromAll(concurrent, views));
 }
 
-const listSortedLeaves = (view: unknown): string[] => listKeysAndPrimitives(view).map(String).sort();
-
-const countCharacters = (view: unknown): number =>
-  sum(listKeysAndPrimitives(view), (leaf) => (typeof leaf === "string" ? leaf.length : 0));
+/** Whether `after` has no value that `before` lacks. Text counts by character, as an editor may remove just one. */
+function addsNothing(before: unknown, after: unknown): boolean {
+  const split = (leaf: unknown): unknown[] => (typeof leaf === "string" ? [...leaf] : [leaf]);
+  const group = (view: unknown) => Map.groupBy(listKeysAndPrimitives(view).flatMap(split), (part) => part);
+  const had = group(before);
+  return [...group(after)].every(([part, { length }]) => length <= (had.get(part)?.length ?? 0));
+}
 
 function isUpdateLost(outcomes: ViewsByExecutionOrder, pair: readonly ActionRecord[], side: number): boolean {
   if (keepsNeither(outcomes, pair) || !differsFromAll(outcomes.concurrent, outcomes.alone[1 - side]!)) return true;

@@ -57,6 +57,11 @@ test("two concurrent removals of one item are no lost update", async () => {
   expect(limits.map(({ message }) => message).join()).not.toContain("erase() can be lost");
 });
 
+test("two equal sales are a lost update even if each also shortens a text", async () => {
+  const { limits } = await search("apps/shop", { design: "gauge", losesNoUpdate: false }, PLAN);
+  expect(limits.map(({ message }) => message).join()).toContain("sell() can be lost");
+});
+
 test("losesNoUpdate turns lost updates into failures only for the listed actions, and rejects unknown actions", async () => {
   const run = (losesNoUpdate) => search("apps/shop", { design: "stock", losesNoUpdate }, PLAN);
   expect((await run(["sell"])).causes).toMatchObject([
