@@ -70,8 +70,9 @@ export const IDLE_TIMEOUT_MARGIN_MS = 400;
 const EFFECT_TIMEOUT_MS = 30_000;
 const UNRESTORED_STORE =
   ' It may remember its first run in the server of --allow-port, which Holdfast cannot restore. For this test, keep its "done" marker in Redis.';
-/** Each state costs a recovery. The crashes after calls share the recovery of their state, so a job may have more. */
+/** Each snapshot needs its own run of new workers, so their number is limited. */
 const MAX_CRASH_STATES = 40;
+/** Crashes between calls leave the same data and share one such run, so calls have a higher limit. */
 const MAX_EFFECTS = 500;
 /** A write that still repeats this long after the job's last step comes from a timer. */
 const PERIODIC_AFTER_IDLE_MS = 500;
