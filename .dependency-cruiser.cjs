@@ -1,4 +1,4 @@
-// The import rules. test/gate/build/import-rules.test.ts plants a violation of each and sees it refused.
+// The import rules. test/build/import-rules.test.ts plants a violation of each and sees it refused.
 const NODE_IO =
   "^(node:)?(fs|fs/promises|net|http|https|http2|tls|dgram|dns|child_process|cluster|worker_threads|readline|os|process)$";
 

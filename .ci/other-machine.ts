@@ -79,12 +79,12 @@ try {
   } else {
     console.log(`${redis}${isRoot ? ", as another user" : ""}`);
     run([
-      "test/unit/harness/results/store.test.ts",
-      "test/unit/harness/core/folders.test.ts",
-      "test/unit/harness/lock/worker/lock-worker.test.ts",
-      "test/long/redis/find.test.ts",
+      "test/results/store.test.ts",
+      "test/core/folders.test.ts",
+      "test/lock/worker/lock-worker.test.ts",
+      "test/redis/private-installation.test.ts",
     ]);
-    const file = "test/gate/cli/arguments-and-exit-codes.test.ts";
+    const file = "test/cli/arguments-and-exit-codes.test.ts";
     const titles = ["an --out folder that cannot be created", "failures to write output"];
     // Vitest passes if a filter selects no test.
     for (const title of titles)

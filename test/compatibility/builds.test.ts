@@ -1,3 +1,6 @@
+// @module-tag gate
+// @module-tag build
+
 import { rmSync } from "node:fs";
 import { join } from "node:path";
 import { afterAll, expect, test } from "vitest";

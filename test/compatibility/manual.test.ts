@@ -1,5 +1,8 @@
+// @module-tag gate
+// @module-tag build
+
 // Runs the latest release's manual against this build. Most of its commands take a minute, so here they only plan their
-// runs (`--dry-run`). test/long/compatibility/released-manual.test.ts runs them to their verdicts.
+// runs (`--dry-run`). test/compatibility/released-manual.test.ts runs them to their verdicts.
 import { mkdirSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { parse } from "shell-quote";

@@ -71,7 +71,7 @@ export const releases = readdirSync(RELEASES).flatMap((name) =>
 
 /**
  * The gate opens the files of every release. Running their programs takes minutes, so the gate does that only for the
- * oldest release and for two that together have every kind of file. test/long/compatibility/released-programs.test.ts
+ * oldest release and for two that together have every kind of file. test/compatibility/released-programs.test.ts
  * runs those of the other releases.
  */
 const GATE_RELEASES = ["acc76cc", "763a7a41", LATEST_RELEASE];

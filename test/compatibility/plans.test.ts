@@ -1,3 +1,6 @@
+// @module-tag gate
+// @module-tag build
+
 import { cpSync, existsSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { execa } from "execa";

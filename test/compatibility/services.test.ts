@@ -1,3 +1,6 @@
+// @module-tag gate
+// @module-tag build
+
 import { existsSync, readFileSync, rmSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { execa } from "execa";

@@ -1,3 +1,6 @@
+// @module-tag gate
+// @module-tag build
+
 import { cpSync, readdirSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { describe, expect, test } from "vitest";

@@ -1,3 +1,6 @@
+// @module-tag gate
+// @module-tag build
+
 import { cpSync, readdirSync, readFileSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import { execa } from "execa";

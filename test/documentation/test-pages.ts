@@ -5,7 +5,7 @@ import { missingFrom, readPage } from "./page.ts";
 import { readersFolder, removeFolder, runPage } from "./run-page.ts";
 
 /**
- * The pages whose commands are tested before every change. The other pages take many minutes, so test/long covers them.
+ * The pages whose commands are tested before every change. The other pages take many minutes, so they are long tests.
  */
 export const FIRST_PAGES = ["README.md", "docs/tutorial.md"];
 

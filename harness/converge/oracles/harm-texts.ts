@@ -1,4 +1,4 @@
-// Describes how a written value was lost or resurrected, and suggests a fix. test/gate/converge/advice.test.ts verifies
+// Describes how a written value was lost or resurrected, and suggests a fix. test/converge/advice.test.ts verifies
 // each fix on a sample program.
 import type { HarmedValue } from "../../results/converge-schema.ts";
 

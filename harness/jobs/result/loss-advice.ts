@@ -1,5 +1,5 @@
 // Chooses the fix for a job whose effect is missing. Each rule needs its cause in the job's own steps or in its
-// difference from the passing run. test/long/app/advice.test.ts has a broken worker, its fix and a decoy for each.
+// difference from the passing run. test/app/advice.test.ts has a broken worker, its fix and a decoy for each.
 import type { TimelineEntry } from "../../results/simulation-schema.ts";
 import { nameOnceFile } from "../../service/providers/advice.ts";
 import { isCall, isDifferent, mayWrite, splitAtFault } from "./contrast.ts";

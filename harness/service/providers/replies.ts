@@ -1,4 +1,4 @@
-// The replies of providers whose SDKs need more than a JSON object with an id. test/long/app/provider-sdks.test.ts
+// The replies of providers whose SDKs need more than a JSON object with an id. test/app/provider-sdks.test.ts
 // gives each to its SDK.
 import { createHash } from "node:crypto";
 import type { ReceivedCall } from "../../contracts/app-scenario.ts";

@@ -1,0 +1,59 @@
+// @module-tag gate
+// @module-tag build
+
+import { copyFileSync, globSync, realpathSync } from "node:fs";
+import { join } from "node:path";
+import { expect, test } from "vitest";
+import { folderForTest, startHarness } from "../support/run-harness.ts";
+
+function makeProject() {
+  const cwd = folderForTest();
+  const converge = (...more: string[]) =>
+    startHarness(["converge", "--crdt", "or-set", "--threads", "1", "--seed", "1", ...more], cwd);
+  const compare = async (...words: string[]) => {
+    const { exitCode, stdout, stderr } = await startHarness(["compare", ...words, "--out", "harness-results"], cwd);
+    return [exitCode, (stdout + stderr).replace(/\s+/g, " ")];
+  };
+  const keepAs = (name: string) => copyFileSync(join(cwd, "harness-results/latest/report.html"), join(cwd, name));
+  return { cwd, converge, compare, keepAs };
+}
+
+test("compare refuses the same run twice, and a latest run that is not the head's", async () => {
+  const { cwd, converge, compare, keepAs } = makeProject();
+  await converge("--schedules", "200");
+  keepAs("base.html");
+  expect(await compare("base.html")).toEqual([64, expect.stringContaining("are the same run")]);
+
+  await converge("--schedules", "200");
+  const earlier = realpathSync(join(cwd, "harness-results/latest"));
+  expect((await converge("--schedules", "many")).exitCode).toBe(64);
+  for (const head of ["latest", "harness-results", "harness-results/latest/report.html"])
+    expect(await compare("base.html", head)).toEqual([64, expect.stringContaining("is a stale run")]);
+  expect((await compare("base.html", earlier))[0]).toBe(0);
+
+  await converge("--schedules", "200");
+  expect((await compare("base.html"))[0]).toBe(0);
+
+  await converge("--schedules", "200", "--out", "newer");
+  expect(await compare("newer")).toEqual([64, expect.stringContaining("is older than the base")]);
+});
+
+test("a head with a fraction of the base's search passes only with --force", async () => {
+  const { converge, compare } = makeProject();
+  await converge("--schedules", "1000", "--out", "base");
+  await converge("--schedules", "200", "--out", "head");
+  expect(await compare("base", "head", "--allow-inconclusive")).toEqual([2, expect.stringContaining("1,000 200")]);
+  expect((await compare("base", "head", "--force"))[0]).toBe(0);
+  expect((await compare("head", "base"))[0]).toBe(0);
+});
+
+test("a trend over a whole results folder counts each run once, and names the run in which a finding began", async () => {
+  const { cwd, compare } = makeProject();
+  for (const [seed, crdt] of ["document", "document", "row-lww"].entries())
+    await startHarness(["converge", "--crdt", crdt, "--schedules", "30", "--threads", "1", "--seed", `${seed}`], cwd);
+  // The second time, the folder also contains the first comparison.
+  for (let time = 0; time < 2; time++) {
+    const pages = globSync("harness-results/*", { cwd }).map((folder) => `${folder}/report.html`);
+    expect(await compare(...pages.toSorted())).toEqual([1, expect.stringContaining("It began with run 3 of 3")]);
+  }
+});

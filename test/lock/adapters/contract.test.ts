@@ -1,0 +1,5 @@
+// @module-tag gate
+
+import { testContract } from "./contract.ts";
+
+testContract((family) => family === "own");

@@ -1,3 +1,0 @@
-import { testContract } from "../../unit/workloads/locks/contract.ts";
-
-testContract((family) => family !== "own");

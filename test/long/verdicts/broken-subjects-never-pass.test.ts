@@ -1,3 +1,0 @@
-import { MODES, testModes } from "../../fixtures/hopeless/modes.ts";
-
-testModes(MODES.virtual);

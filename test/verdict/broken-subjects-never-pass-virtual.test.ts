@@ -1,0 +1,6 @@
+// @module-tag long
+// @module-tag build
+
+import { MODES, testModes } from "../fixtures/hopeless/modes.ts";
+
+testModes(MODES.virtual);

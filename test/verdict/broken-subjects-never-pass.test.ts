@@ -1,0 +1,6 @@
+// @module-tag gate
+// @module-tag build
+
+import { MODES, testModes } from "../fixtures/hopeless/modes.ts";
+
+testModes(MODES.quick);
