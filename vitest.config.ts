@@ -1,4 +1,5 @@
 import { defineConfig } from "vitest/config";
+import { ByCost } from "./test/support/costs/sequencer.ts";
 import { TAGS, TIERS, tagsOf, testFiles, tierOf } from "./test/support/tags.ts";
 
 /**
@@ -12,12 +13,13 @@ const isIsolated = (file: string) => tagsOf(file).some((tag) => tag === "build" 
 // `--mode quick`, `gate` or `long` selects a tier. Without it, all tiers run.
 export default defineConfig(({ mode }) => {
   const files = testFiles().filter((file) => !TIERS.includes(mode) || tierOf(file) === mode);
-  const common = { env, tags: TAGS, hookTimeout: 120_000 };
+  const common = { env, tags: TAGS, hookTimeout: 120_000, setupFiles: ["test/support/costs/measure.ts"] };
   return {
     test: {
       // On two cores: tests on servers mostly wait, for leases to end and for processes to start. In a project, this
       // would win over --maxWorkers.
       maxWorkers: 3,
+      sequence: { sequencer: ByCost },
       // A later run translates only the files that have changed. `npx vitest --clearCache` empties the cache.
       fsModuleCache: true,
       projects: [
