@@ -1,5 +1,4 @@
-// @module-tag long
-// @module-tag build
+// @module-tag gate
 
 import { expect, test } from "vitest";
 import { shrink } from "../../harness/converge/search/shrink.ts";

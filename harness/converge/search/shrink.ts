@@ -91,6 +91,8 @@ class Attempts {
   }
 
   *fails(recording: Recording): Task<boolean> {
+    // The passes still propose thousands of candidates, and serializing a long one is slow.
+    if (this.wasCutShort) return false;
     const { stillFails, isOver } = this.options;
     const text = JSON.stringify(recording);
     const known = this.answers.get(text);
