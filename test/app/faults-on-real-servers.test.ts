@@ -279,12 +279,13 @@ test.concurrent("a finding's evidence shows the RPOPLPUSH with which a restarted
 test.concurrent("harness app reports an ownership violation when a worker deletes another worker's lock", async ({
   expect,
 }) => {
-  const faults = given("worker-stop(on=grant, nth=2, for=2500ms, target=worker:1)");
-  const { states, why } = await runApp(
-    [...sent, "--start", `${enqueue} 80`, ...faults],
+  const options = [...sent, "--start", `${enqueue} 8`, "--workers", "2", "--env", "WORKER={worker}"];
+  const { states, classes, why } = await runApp(
+    [...options, "--faults", "none"],
     ["node", fixture("deletes-lock.mjs")],
   );
   expect(states.ownership, why).toBe("violated");
+  expect(classes).toContain("lock deleted");
 });
 
 test.concurrent("a job is reported as stuck if its worker timed out on the LMOVE that claimed it", async ({
