@@ -64,8 +64,8 @@ export async function explainRejectedRun(
   io: CommandIo,
 ): Promise<unknown> {
   const { values } = options;
-  const hasOtherPlans =
-    values.start ?? values.bullmq ?? values.redis ?? (values.virtual || values.dryRun || values.topology !== "single");
+  const namesJobsOrServer = [values.start, values.bullmq, values.redis].some((value) => value !== undefined);
+  const hasOtherPlans = namesJobsOrServer || values.virtual || values.dryRun || values.topology !== "single";
   if (!(error instanceof NothingToCheckError) || hasOtherPlans || !isNetworkIsolated()) return error;
   const request = {
     plan: buildAppPlanFromOptions({ ...values, workers: 1 }, command, chooseAppRunMode({})),

@@ -183,6 +183,8 @@ export interface Failure {
   trial: Trial;
   kind: "lost" | "twice" | "stuck process" | "stuck data" | "stuck" | "keeps losing" | "slow" | "incident";
   units: readonly JobRecord[];
+  /** True if the jobs took effect, but only after their deadline. */
+  isLate?: boolean;
   /** Why this failure is only reported as "not guaranteed". If absent, the failure makes the run fail. */
   excuse?: "guarantee" | "lost writes" | "tolerated" | "long timeout" | "unavoidable" | undefined;
 }

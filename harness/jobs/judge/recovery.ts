@@ -64,7 +64,7 @@ export function judgeRecovery(record: AppRecord): InvariantResult {
       inconclusiveReasons.push(trial.missed);
     if (trial.late?.length) {
       const excuse = record.hasOwnBound ? undefined : "long timeout";
-      harms.push({ property: "recovery", trial, kind: "slow", units: trial.late, excuse });
+      harms.push({ property: "recovery", trial, kind: "slow", units: trial.late, isLate: true, excuse });
     }
     const found = trial.healing && judgeTrialRecovery(record, trial, trial.healing);
     if (found === undefined) continue;

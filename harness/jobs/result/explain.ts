@@ -111,7 +111,7 @@ function explainRecovery(harm: Failure, trial: RecordedTrial, record: RunRecord)
   const after = stillHangs
     ? "The test froze the primary permanently, and the sentinels promoted a replica"
     : capitalizeFirstWord(describeFaults(round.faults));
-  if (units === trial.late) {
+  if (harm.isLate) {
     const message = `${after}. ${formatCountWithNoun(units.length, "job")} took effect only after the deadline of ${bound}.`;
     return { class: "slow recovery", message, evidence: faults };
   }

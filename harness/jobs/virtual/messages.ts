@@ -83,12 +83,10 @@ function describeByFailureKind(service: Service, record: AppRecord, harm: Failur
   if (incident) return [`${incident.text.replace(/^the /, "The ")}.`, ...origin, ...incident.lines];
   if (harm.kind === "lost") return describeLoss(service, record, harm);
   if (harm.kind === "twice") return describeDuplicate(service, record, harm);
-  if (isLate(harm))
+  if (harm.isLate)
     return [`${describeLateness(harm)} The bound is ${formatNanoseconds(harm.trial.healing!.boundMs * 1e6)}.`];
   return describeRecovery(service, record, harm);
 }
-
-const isLate = ({ units, trial }: Failure): boolean => units === trial.late;
 
 function describeLateness({ units }: Failure): string {
   const lateNs = Math.max(
@@ -110,7 +108,7 @@ export function describeToleratedFailure(
 ): string | undefined {
   const { excuse, kind, trial } = harm;
   if (excuse === "long timeout") {
-    if (isLate(harm)) return `${describeLateness(harm)} To set a deadline, use --recover-within.`;
+    if (harm.isLate) return `${describeLateness(harm)} To set a deadline, use --recover-within.`;
     return describeLateJob(listMarks(recorder.events, "attempt")[0]!.atNs - trial.healing!.healedNs, recorder.events);
   }
   if (excuse === "unavoidable")
