@@ -17,6 +17,8 @@ export interface Picker {
 export interface AppContext {
   /** The id of the replica, such as `cai`. The server is `server`. */
   readonly id: string;
+  /** The ids of all replicas at the start, including this one and the server. A late joiner is not among them. */
+  readonly regions: readonly string[];
   /** A name for its database. It stays the same after a restart, and no other replica or schedule has it. */
   readonly storageName: string;
   /**

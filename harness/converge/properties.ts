@@ -45,6 +45,7 @@ const PROPERTIES: readonly ConvergeProperty[] = [
       "NOT-ASSOCIATIVE",
       "NOT-IDEMPOTENT",
       "STALE-STATE",
+      "FUTURE-STAMP",
     ],
   },
   {

@@ -1,4 +1,4 @@
-import { NOT_REPEATABLE, REFUSED, TEMPORARY_REVERT } from "../../harness/converge/oracles/registry.ts";
+import { FUTURE_STAMP, NOT_REPEATABLE, REFUSED, TEMPORARY_REVERT } from "../../harness/converge/oracles/registry.ts";
 import { elideCommonPrefix } from "../../harness/results/common-start.ts";
 import { failsWithoutFaults } from "../../harness/results/converge-causes.ts";
 import type {
@@ -188,6 +188,7 @@ export function describeFinalStateFailure(
 ): string {
   const merges = steps.filter(({ kind }) => kind === "exchange");
   if (about === TEMPORARY_REVERT) return "The view is reverted, and later restored";
+  if (oracle === FUTURE_STAMP) return "The replicas whose clocks were always right still differ";
   if (JUDGES_AGREED_VIEW.includes(oracle)) return "After the final exchange, all replicas agree on a wrong view";
   if (merges.length === 0) return "After the last step";
   // Use generic wording if the steps show neither the individual merges nor which replica was wrong.

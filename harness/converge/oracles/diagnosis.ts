@@ -1,7 +1,14 @@
 import { failsWithoutFaults } from "../../results/converge-causes.ts";
 import type { ConvergeFailure } from "../../results/converge-schema.ts";
 import { describeHarm } from "./harm-texts.ts";
-import { DUPLICATED_ITEM, LOST_FIELD, NOT_REPEATABLE, TEMPORARY_REVERT, WRONG_POSITION } from "./registry.ts";
+import {
+  DUPLICATED_ITEM,
+  FUTURE_STAMP,
+  LOST_FIELD,
+  NOT_REPEATABLE,
+  TEMPORARY_REVERT,
+  WRONG_POSITION,
+} from "./registry.ts";
 
 export interface LikelyCause {
   /** A headline for the failure, if one is known that is more specific than the failed check's title. */
@@ -101,9 +108,15 @@ const DUPLICATED_BY_CONCURRENT_ACTIONS: LikelyCause = {
   fix: "Store each item once, in a map by its id. Move it by setting a rank or a parent, or with a movable list, instead of deleting and inserting it. If copies are acceptable, set `losesNoUpdate` to false.",
 };
 
+const STALLED_BY_FUTURE_STAMP: LikelyCause = {
+  cause: "They did exchange an edit before another replica wrote with a fast clock.",
+  fix: "Refuse a stamp from the future where it first arrives, such as at the server, so that it is never stored or passed on. The writer must then stamp its change again.",
+};
+
 /** Diagnoses an application's failure from the faults that it needs, and from the contents of its messages. */
 function diagnoseApplication(failure: ConvergeFailure, regionIds: readonly string[]): LikelyCause | undefined {
   const { about, lockedOut, harm, needs = [] } = failure;
+  if (failure.oracle === FUTURE_STAMP) return STALLED_BY_FUTURE_STAMP;
   if (lockedOut) return diagnoseLockout(lockedOut, failure, regionIds);
   if (about === DUPLICATED_ITEM) return DUPLICATED_BY_CONCURRENT_ACTIONS;
   const byClock = diagnoseByClock(failure, regionIds[0] === "server");
@@ -193,11 +206,17 @@ function joinCauses(causes: readonly (LikelyCause | undefined)[]): LikelyCause {
 function diagnoseByNeeds(failure: ConvergeFailure, hasServer: boolean): LikelyCause | undefined {
   const { needs = [], oracle, steps, shrinkingCutShort } = failure;
   const absence = steps.find(({ kind }) => kind === "absence");
-  const backlog = steps.find(({ kind }) => kind === "backlog");
+  const backlog = steps.findLast(({ kind }) => kind === "backlog");
   if (oracle === "STALE-STATE") {
     return {
       cause: "A state arrives late or twice, and its merge undoes newer data until a later sync.",
       fix: 'Keep the stamp of everything that you merge, even of a deletion of an unknown row, and ignore older stamps. If states arrive once and in order, declare `network: { order: "fifo", survivesDuplicates: false }`.',
+    };
+  }
+  if (needs.includes("missed backlog")) {
+    return {
+      cause: `The failure appears after a replica has missed many changes${backlog ? ` (${backlog.text})` : ""}.`,
+      fix: "If you limit the number of tombstones or log entries, keep each until every replica has seen it, or make a replica that has missed one reload everything.",
     };
   }
   if (backlog) {

@@ -20,6 +20,7 @@ export type AppOracleName =
   | "LOST-DURING-SYNC"
   | "LATER-WRITE-LOST"
   | "STALE-STATE"
+  | "FUTURE-STAMP"
   | "VIEW-CHECK"
   | "CALM-RUN"
   | "CONCURRENT-LOSS"

@@ -101,6 +101,8 @@ const RUNNER_ORACLES: readonly Oracle[] = [
 /** The `about` of a LATER-WRITE-LOST failure in which an inserted value is kept, but lands in the wrong place. */
 export const WRONG_POSITION = "an item in the wrong place";
 
+export const FUTURE_STAMP = "FUTURE-STAMP";
+
 const APP_ORACLES: readonly Oracle[] = [
   {
     name: "VIEW-CHECK",
@@ -152,6 +154,13 @@ const APP_ORACLES: readonly Oracle[] = [
     title: "the final view failed its check",
     tier: "end",
     summary: "With defineReplicas: checkAtRest() threw or returned false",
+  },
+  {
+    name: FUTURE_STAMP,
+    title: "one wrong clock stops the other replicas from syncing",
+    tier: "end",
+    summary:
+      "With defineReplicas: after a write with a fast clock, replicas with correct clocks cannot exchange their edits",
   },
   {
     name: "LATE-JOINER",

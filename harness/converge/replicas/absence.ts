@@ -3,6 +3,7 @@
 
 import { HEARTBEAT } from "../world/heartbeat.ts";
 import { DAY_MS, formatAbsence, HOUR_MS, SHORTEST_ABSENCE_MS } from "./absence-length.ts";
+import type { Device } from "./device.ts";
 import type { ScheduleExecution } from "./execution.ts";
 import { deliverPendingMessages, syncUntilDeadline } from "./full-sync.ts";
 import type { AbsenceStep } from "./steps.ts";
@@ -35,15 +36,13 @@ const MAX_TIME_JUMPS = 32;
  */
 export async function performAbsence(execution: ScheduleExecution, step: AbsenceStep): Promise<boolean> {
   const { devices, world } = execution;
-  const { stepLog, time, network } = devices;
+  const { stepLog } = devices;
   const ms = limitAbsence(execution, step.ms);
   if (ms < SHORTEST_ABSENCE_MS) return false;
   execution.beginStep({ ...step, ms });
   const device = execution.find(step.region);
   stepLog?.addStep("absence", device.index, `${device.id} goes offline for ${formatAbsence(ms)}`);
-  devices.setConnected(device, false);
-  devices.web.disconnect(device);
-  await execution.settle();
+  await disconnect(execution, device);
 
   execution.absenceMs += ms;
   execution.hadPunctualDay = step.hasPunctualDay === true;
@@ -52,18 +51,49 @@ export async function performAbsence(execution: ScheduleExecution, step: Absence
   // fault-free reference run waits equally long, and still detects real losses.
   execution.singleWriter.disable();
   stepLog?.beginExchange("the others keep syncing, and their timers fire");
-  await time.whileSuspended(device.process, () => passTime(execution, ms));
+  await devices.time.whileSuspended(device.process, () => passTime(execution, ms));
 
-  for (const message of network.listInFlight()) {
-    if (world.mail.from[message] === device.index || world.mail.to[message] === device.index)
-      await execution.lose(message);
-  }
-  network.expireSentMessages();
+  await loseMessagesOf(execution, device);
   if (stepLog) stepLog.isExchanging = false;
   stepLog?.addStep("wait", device.index, `${device.id} is back after ${formatAbsence(ms)}, and has not synced yet`);
   world.coverage.count("absences");
   devices.setConnected(device, true);
   return await execution.readViews();
+}
+
+/** Keeps a replica offline and suspended while `work` runs. */
+export async function whileOffline<Value>(
+  execution: ScheduleExecution,
+  device: Device,
+  work: () => Promise<Value>,
+): Promise<Value> {
+  await disconnect(execution, device);
+  const value = await execution.devices.time.whileSuspended(device.process, work);
+  await loseMessagesOf(execution, device);
+  execution.devices.setConnected(device, true);
+  await execution.settle();
+  return value;
+}
+
+async function disconnect(execution: ScheduleExecution, device: Device): Promise<void> {
+  execution.devices.setConnected(device, false);
+  execution.devices.web.disconnect(device);
+  await execution.settle();
+}
+
+async function loseMessagesOf(execution: ScheduleExecution, { index }: Device): Promise<void> {
+  const { network } = execution.devices;
+  const { mail } = execution.world;
+  for (const message of network.listInFlight())
+    if (mail.from[message] === index || mail.to[message] === index) await execution.lose(message);
+  network.expireSentMessages();
+}
+
+/** The virtual time by which a replica that goes offline now must be back. Undefined if there is no limit. */
+export function findOfflineDeadlineNs({ devices }: ScheduleExecution): number | undefined {
+  const { maxOfflineMs } = devices.application.definition;
+  // Half of the limit is kept for the sync that follows.
+  return maxOfflineMs === undefined ? undefined : devices.time.nowNs + Math.floor(maxOfflineMs / 2) * 1e6;
 }
 
 function limitAbsence({ devices, clockSpanMs }: ScheduleExecution, wantedMs: number): number {

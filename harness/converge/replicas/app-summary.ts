@@ -1,11 +1,14 @@
+import type { ClosingSchedule } from "../schedule/schedule.ts";
 import type { SituationKey } from "../world/coverage.ts";
 import { REGION_IDS } from "../world/region.ts";
 import type { World } from "../world/world.ts";
-import { type Application, canRestartReplicas } from "./application.ts";
+import { type Application, canRestartReplicas, findResizingActions } from "./application.ts";
+import { canMissBacklog } from "./backlog.ts";
 import { getReplicaId } from "./devices.ts";
 import type { ScheduleExecution } from "./execution.ts";
 import { describeMissingApis } from "./missing-apis.ts";
 import { BACKLOG_CHANGES } from "./steps.ts";
+import { canTestWrongClock } from "./wrong-clock.ts";
 
 export function summarizeAppForReport({ adapter, hasServer, capabilities }: World) {
   const { fifo, causal, survivesDuplicates } = capabilities;
@@ -16,6 +19,13 @@ export function summarizeAppForReport({ adapter, hasServer, capabilities }: Worl
   const sometimes: (SituationKey | false)[] = [
     !hasServer && survivesDuplicates && "duplicateLate",
     !hasServer && !fifo && !causal && "outOfOrder",
+  ];
+  const { add, remove } = findResizingActions(adapter.application!);
+  const hasRemovals = maxBacklog > 0 && add !== undefined && remove !== undefined;
+  const closingSchedules: (ClosingSchedule | false)[] = [
+    canTestWrongClock(adapter.application!) && "wrong clock",
+    maxBacklog > 0 && "backlog",
+    hasRemovals && canMissBacklog(adapter.application!) && "removals",
   ];
   const leftOut = [
     !canRestartReplicas(adapter.application!) && `restarts (${explainNoRestarts(adapter.application!)})`,
@@ -36,7 +46,7 @@ export function summarizeAppForReport({ adapter, hasServer, capabilities }: Worl
     regionIds: Array.from({ length: REGION_IDS.length + 1 }, (_, index) => getReplicaId(index, { adapter, hasServer })),
     sometimes: sometimes.filter((key) => key !== false),
     leftOut: leftOut.filter((text) => typeof text === "string"),
-    testsBacklog: maxBacklog > 0,
+    closingSchedules: closingSchedules.filter((name) => name !== false),
     switchedOff: [],
     ...describeMissingApis(profile?.missingApis ?? []),
   };

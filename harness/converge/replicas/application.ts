@@ -47,6 +47,21 @@ export interface Application {
 export const canRestartReplicas = ({ definition, profile }: Application): boolean =>
   definition.environment ? (definition.restarts ?? profile?.persistsData === true) : definition.save !== undefined;
 
+/** An item takes at least this many bytes of a view. A smaller change may be a counter that has gained a digit. */
+const MIN_ITEM_BYTES = 3;
+
+/** Guesses which action adds an item to the view, and which removes one. Each is undefined if there is none. */
+export function findResizingActions({ actions, profile }: Application): {
+  add?: string | undefined;
+  remove?: string | undefined;
+} {
+  const find = (sign: 1 | -1) => {
+    const changesBy = (bytes: number) => (name: string) => sign * (profile?.viewGrowthBytes[name] ?? 0) >= bytes;
+    return actions.find(changesBy(MIN_ITEM_BYTES)) ?? actions.find(changesBy(1));
+  };
+  return { add: find(1), remove: find(-1) };
+}
+
 const SYNC_OPTIONS = ["merge", "receive", "sync", "yjs", "automerge", "loro"] as const;
 
 /** The `defineReplicas` options through which this application's replicas receive each other's changes. */
@@ -76,6 +91,8 @@ export interface ObservedAppBehavior {
   messagesPerSync: number;
   /** The actions that changed a view when they ran one at a time. */
   visibleActions: readonly string[];
+  /** For each action, how many bytes it added to the view when it last ran. A removal has a negative number. */
+  viewGrowthBytes: Readonly<Record<string, number>>;
   /**
    * Browser APIs that the simulation lacks and the application tried to use, but that did not prevent it from syncing.
    */

@@ -548,7 +548,7 @@ export class DeviceCluster implements DeviceObserver {
     };
   }
 
-  private findClock(index: number): { ms: number } {
+  findClock(index: number): { ms: number } {
     const { regions } = this.world;
     return (regions[index] ?? regions[0]!).clock;
   }
@@ -556,6 +556,7 @@ export class DeviceCluster implements DeviceObserver {
   private makeContext(device: Device): AppContext {
     return {
       id: device.id,
+      regions: this.world.regions.map(({ index }) => getReplicaId(index, this.world)),
       storageName: `${device.id}-${RANDOM_THREAD_ID}-${this.number}`,
       api: this.world.hasServer ? this.makeApi(device, []) : undefined,
       send: (message, to) => this.send(device, message, to),

@@ -20,10 +20,10 @@ export async function confirmDriftGuards(execution: ScheduleExecution): Promise<
  * rejection. If it is accepted, clock skew was not the cause, so the original exception is reported as a crash.
  */
 export async function ruleOutOtherCause(execution: ScheduleExecution): Promise<void> {
-  const { devices, world } = execution;
+  const { devices } = execution;
   const refusal = devices.refusals.find(({ call }) => call.role === "receive");
   if (refusal === undefined) return;
-  const { clock } = world.regions[refusal.index]!;
+  const clock = devices.findClock(refusal.index);
   const elapsedMs = devices.all[refusal.index]!.process.wallMs() - refusal.wallMs;
   clock.ms -= elapsedMs;
   const isAccepted = await succeedsAgain(execution, refusal);

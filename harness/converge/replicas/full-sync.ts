@@ -61,6 +61,8 @@ const EMPTY_POLLS_UNTIL_IDLE = 8;
  * before it.
  */
 const CLOCK_STEP_AFTER_SYNC_MS = 10;
+/** Between the first retries of the final exchange, the replicas' own retry timers may fire this often. */
+const RETRY_TIMERS = { pauses: 2, timers: 16 };
 const FULL_SYNC_TEXT = "all replicas sync without faults, until nothing changes";
 
 export async function checkFinalState(execution: ScheduleExecution): Promise<void> {
@@ -93,7 +95,8 @@ export async function checkFinalState(execution: ScheduleExecution): Promise<voi
   // Check that a newly added replica catches up. Skip this if it cannot, because there is no `sync` or server, and
   // messages were addressed to specific replicas.
   if (application.definition.sync || world.hasServer || !devices.hasAddressedMessages) {
-    await exchange.join();
+    const hasJoined = devices.all.length > world.regions.length;
+    if (!hasJoined) await exchange.join();
     failIfViewsDiffer(execution, "LATE-JOINER");
     if (world.hasChanged) world.coverage.count("late joiners");
   } else world.coverage.count("skipped joiners");
@@ -165,6 +168,19 @@ export async function syncUntilDeadline(execution: ScheduleExecution, deadlineNs
   await new FullSync(execution, "midway", deadlineNs).tryToAgree(() => false);
 }
 
+/**
+ * Syncs the replicas that are online, even if some of their calls refuse a timestamp. Returns whether they agree.
+ * @param deadlineNs the virtual time after which no timer is awaited
+ */
+export async function syncDespiteRefusals(execution: ScheduleExecution, deadlineNs?: number): Promise<boolean> {
+  for (let retry = 0; retry <= MAX_SYNC_RETRIES; retry++) {
+    if (await new FullSync(execution, "despite refusals", deadlineNs).tryToAgree(() => false)) return true;
+    // An application may back off by its wall clock, without a timer.
+    if (deadlineNs === undefined) execution.moveClocks(FIRST_BACKOFF_MS * 2 ** retry);
+  }
+  return false;
+}
+
 /** Delivers the messages between the replicas that are online, and the replies to them. */
 export async function deliverPendingMessages(execution: ScheduleExecution): Promise<void> {
   try {
@@ -209,9 +225,10 @@ const NEVER_IDLE_ERROR = new Error("The replicas never become idle");
  */
 const MAX_SYNC_ROUNDS_WITHOUT_CHANGE = 3;
 
-function failIfViewsDiffer(execution: ScheduleExecution, oracle: string): void {
+/** @throws ABORT_SCHEDULE_ERROR if the replicas that are online disagree */
+export function failIfViewsDiffer(execution: ScheduleExecution, oracle: string): void {
   const { world, devices } = execution;
-  const { replicas } = devices;
+  const replicas = devices.onlineReplicas;
   if (viewsAgree(replicas)) return;
   const votes = replicas.map(({ view }) => replicas.filter((other) => same(view, other.view)).length);
   const usual = replicas[votes.indexOf(Math.max(...votes))]!;
@@ -237,6 +254,9 @@ const viewsAgree = (replicas: readonly Device[]): boolean =>
 const withoutTimestamps = (url: string, { body }: HttpMessage): string =>
   `${url} ${Buffer.from(body).toString("latin1")}`.replaceAll(/\b\d{13}\b|\d{4}-\d\d-\d\dT[\d:.%A]+Z/g, "");
 
+/** A sync in the middle of a test is `midway`, and gives up at the first refused timestamp. */
+type SyncOccasion = "midway" | "despite refusals" | "at the end";
+
 class FullSync {
   /**
    * For the time-to-convergence statistic: the sync round in which all replicas first agreed, and the time of the last
@@ -245,7 +265,7 @@ class FullSync {
   agreedAt: { rounds: number; wallMs: number } | undefined;
   private rounds = 0;
   private readonly execution: ScheduleExecution;
-  private readonly when: "midway" | "at the end";
+  private readonly when: SyncOccasion;
   /** An optional stop condition, with which the caller can end the sync before the replicas are idle. */
   private isDone = (): boolean => false;
   /** Hashes of the messages delivered so far, to detect when the replicas only repeat themselves. */
@@ -257,7 +277,7 @@ class FullSync {
   /** The number of view changes at the start of each round so far. */
   private readonly changesAtRoundStart: number[] = [];
 
-  constructor(execution: ScheduleExecution, when: "midway" | "at the end" = "at the end", deadlineNs?: number) {
+  constructor(execution: ScheduleExecution, when: SyncOccasion = "at the end", deadlineNs?: number) {
     this.deadlineNs = deadlineNs;
     this.execution = execution;
     this.when = when;
@@ -317,6 +337,7 @@ class FullSync {
       // view changed, as in a paginated sync.
       if (seen.size === seenBefore) silent++;
       if (silent > MAX_SYNC_RETRIES || this.exceedsRoundLimit(++unchanged)) return;
+      if (unchanged <= RETRY_TIMERS.pauses) await this.fireRetryTimers();
       if (unchanged <= MAX_SYNC_RETRIES) await this.pause(FIRST_BACKOFF_MS * 4 ** (unchanged - 1));
     }
   }
@@ -397,6 +418,33 @@ class FullSync {
   }
 
   /**
+   * Fires timers without starting a sync, which may reset them. Otherwise an upload that was refused once would never
+   * get to its retry.
+   */
+  private async fireRetryTimers(): Promise<void> {
+    const { time, replicas } = this.execution.devices;
+    const endNs = time.nowNs + TIMER_LIMITS_WHEN_CONVERGED.withinNs;
+    for (let fired = 0; fired < RETRY_TIMERS.timers && !viewsAgree(replicas); fired++) {
+      const atNs = time.nextTimerNs();
+      if (atNs > endNs) return;
+      const due = replicas.filter((device) => device.findNextTimer()?.atNs === atNs);
+      await this.fireSequentially(due, atNs);
+    }
+  }
+
+  /**
+   * Lets each device finish its requests before the next one's timer fires. Real timers drift apart, but simulated ones
+   * would collide at every retry, and the same device would always lose.
+   */
+  private async fireSequentially([last, ...earlier]: readonly Device[], atNs: number): Promise<void> {
+    const { time } = this.execution.devices;
+    if (last && earlier.length > 0) await time.whileSuspended(last.process, () => this.fireSequentially(earlier, atNs));
+    await time.advanceTo(Math.max(atNs, time.nowNs));
+    await this.execution.settle();
+    await this.deliverAll();
+  }
+
+  /**
    * Whether virtual time may advance by hours to reach a distant timer. An application that syncs only when Holdfast
    * triggers it cannot sync during that wait, so it must first complete two sync rounds without a change.
    */
@@ -461,7 +509,7 @@ class FullSync {
 
   private failAsNeverIdle(actual: string): never {
     const { execution } = this;
-    if (this.when === "midway") throw NEVER_IDLE_ERROR;
+    if (this.when !== "at the end") throw NEVER_IDLE_ERROR;
     execution.isIdle = true;
     execution.world.fail("NO-QUIESCENCE", execution.devices.replicas[0]!.index, "the replicas become idle", actual);
     throw ABORT_SCHEDULE_ERROR;

@@ -2,10 +2,11 @@
 // applications run only a few schedules per second, and random steps rarely hit, say, the tenth request of a sync.
 
 import type { Random } from "../../core/random-stream.ts";
+import type { ClosingSchedule } from "../schedule/schedule.ts";
 import type { RecordedStep } from "../world/recorded-steps.ts";
 import { REGION_IDS } from "../world/region.ts";
-import { ABSENCE_CHOICES_MS, HOUR_MS } from "./absence-length.ts";
-import { type Application, canRestartReplicas } from "./application.ts";
+import { ABSENCE_CHOICES_MS, DAY_MS, HOUR_MS } from "./absence-length.ts";
+import { type Application, canRestartReplicas, findResizingActions } from "./application.ts";
 import { listKeysAndPrimitives } from "./copy.ts";
 import type { Device } from "./device.ts";
 import { SKEW_MARGIN_MS } from "./devices.ts";
@@ -56,6 +57,8 @@ const LEADS = [3, 3, 10, 11, 2, 9];
 
 /** Each probe of an action takes four steps, and all must fit into the shortest schedule of the default length. */
 const MAX_PROBED_ACTIONS = 8;
+
+const WRONG_CLOCK_LEAD_MS = 366 * DAY_MS;
 
 const canGoOffline = ({ definition }: Application): boolean => !!definition.environment && !!definition.server;
 
@@ -161,11 +164,36 @@ export class OpeningPlanner {
     else yield* this.overwriteWithLaggingClock(experiment.action, repetition);
   }
 
+  /** Yields the steps of one of the schedules with which a passing search ends. */
+  planClosing(name: ClosingSchedule): Generator<RecordedStep, void> {
+    if (name === "backlog") return this.planBacklog();
+    return name === "removals" ? this.planRemovals() : this.planWrongClock();
+  }
+
+  /** Lets all replicas receive many items, and removes those while one replica is offline. */
+  private *planRemovals(): Generator<RecordedStep, void> {
+    const { add, remove } = findResizingActions(this.execution.devices.application);
+    const backlog = { event: "backlog", region: REGION_IDS[this.subject.index]!, count: BACKLOG_CHANGES } as const;
+    if (!add || !remove || this.other === this.subject) return;
+    yield* this.createSharedData();
+    yield { ...backlog, id: ++this.lastId, name: add };
+    yield makeFullSyncStep(++this.lastId);
+    yield { ...backlog, id: ++this.lastId, name: remove, offline: REGION_IDS[this.other.index]! };
+  }
+
+  private *planWrongClock(): Generator<RecordedStep, void> {
+    const { actions, definition } = this.execution.devices.application;
+    const ms = Math.floor(Math.min(WRONG_CLOCK_LEAD_MS, (definition.maxClockSkewMs ?? Infinity) - SKEW_MARGIN_MS));
+    yield* this.createSharedData();
+    for (const name of actions.slice(0, MAX_PROBED_ACTIONS))
+      yield { event: "wrong clock", id: ++this.lastId, region: REGION_IDS[this.subject.index]!, name, ms };
+  }
+
   /**
    * Yields the steps of the schedule with a large backlog. It repeats the first action that adds data each time that it
    * runs.
    */
-  *planBacklog(): Generator<RecordedStep, void> {
+  private *planBacklog(): Generator<RecordedStep, void> {
     const { subject } = this;
     const { actions } = this.execution.devices.application;
     let [name] = actions;

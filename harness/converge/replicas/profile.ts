@@ -5,6 +5,7 @@ import { createHook } from "node:async_hooks";
 import { relative } from "node:path";
 import { messageOf } from "../../core/errors.ts";
 import { Random } from "../../core/random-stream.ts";
+import { countBytes } from "../costs/bytes.ts";
 import { DECADES_MS, START_MS } from "../schedule/schedule.ts";
 import { same } from "../values.ts";
 import { locateError } from "../world/exception.ts";
@@ -107,8 +108,12 @@ export async function profileApplication(
   // Run the actions one at a time too, so that even a short search knows which of them change a view.
   begin();
   world.coverage.visibleActions.clear();
-  await runWithReplicas(new ScheduleExecution(world, undefined, "baseline"), syncAfterEachAction);
+  const viewGrowthBytes: Record<string, number> = {};
+  await runWithReplicas(new ScheduleExecution(world, undefined, "baseline"), (execution) =>
+    syncAfterEachAction(execution, viewGrowthBytes),
+  );
   return {
+    viewGrowthBytes,
     visibleActions: [...world.coverage.visibleActions],
     missingApis,
     messagesPerSync,
@@ -143,15 +148,23 @@ async function runEveryAction(execution: ScheduleExecution): Promise<void> {
   await checkFinalState(execution);
 }
 
-async function syncAfterEachAction(execution: ScheduleExecution): Promise<void> {
+/** @param viewGrowthBytes receives the number of bytes by which each action changes the size of the view */
+async function syncAfterEachAction(
+  execution: ScheduleExecution,
+  viewGrowthBytes: Record<string, number>,
+): Promise<void> {
   const { actions } = execution.devices.application;
+  const writer = execution.devices.all[1]!;
   // Before each action, the first one runs again, because it usually adds the data that the others need.
   const names = [...actions, ...actions.flatMap((name) => [actions[0]!, name])];
   if (!(await syncUntilIdle(execution))) return;
   execution.recordFullSync();
   for (const [at, name] of names.entries()) {
-    await execution.perform({ event: "action", id: at + 1, region: REGION_IDS[1]!, name, seed: 2 * at, picks: [] });
+    const bytesBefore = countBytes(writer.view);
+    // All ids have three digits, so that overwriting a unique value does not change the view's size.
+    await execution.perform({ event: "action", id: 100 + at, region: REGION_IDS[1]!, name, seed: 2 * at, picks: [] });
     if (!(await syncUntilIdle(execution))) return;
+    viewGrowthBytes[name] = countBytes(writer.view) - bytesBefore;
     execution.recordFullSync();
   }
 }

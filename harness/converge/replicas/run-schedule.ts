@@ -10,6 +10,7 @@ import { ScheduleExecution } from "./execution.ts";
 import { checkFinalState, performFullSync, syncAfterRevert } from "./full-sync.ts";
 import { StepGenerator } from "./step-generator.ts";
 import type { StepLog } from "./step-log.ts";
+import { performWrongClock } from "./wrong-clock.ts";
 
 export interface AppRunHooks {
   /** Called before each step of the schedule, with the step's index. */
@@ -80,6 +81,7 @@ export function runAppSchedule(
 export function performStep(execution: ScheduleExecution, step: RecordedStep): boolean | Promise<boolean> {
   if (step.event === "rest") return performFullSync(execution, step);
   if (step.event === "backlog") return performBacklog(execution, step);
+  if (step.event === "wrong clock") return performWrongClock(execution, step);
   return step.event === "absence" ? performAbsence(execution, step) : execution.perform(step);
 }
 
@@ -95,6 +97,7 @@ const EVENT_KIND_BY_STEP: Readonly<Record<string, number>> = {
   sync: KIND.send,
   arrive: KIND.deliver,
   clock: KIND.clock,
+  "wrong clock": KIND.clock,
   drop: KIND.lose,
   cut: KIND.cut,
   heal: KIND.heal,

@@ -78,7 +78,7 @@ export class SingleWriterCheck {
    * the expected data.
    */
   mustSettleRevertBefore({ event }: RecordedStep): boolean {
-    return this.hasOpenRevert && ["action", "backlog", "absence", "restore"].includes(event);
+    return this.hasOpenRevert && ["action", "backlog", "wrong clock", "absence", "restore"].includes(event);
   }
 
   /** Fails the schedule if a reverted write has not been restored. Call it after a full sync. */

@@ -8,7 +8,7 @@ import type { Device } from "./device.ts";
 import type { DeviceCluster } from "./devices.ts";
 
 /** After these faults, a state may lack what an earlier one had. */
-const LOSSY_FAULTS = ["restart", "server restart", "restore", "absence", "backlog"];
+const LOSSY_FAULTS = ["restart", "server restart", "restore", "absence", "backlog", "missed backlog"];
 /** If clock readings differ by more, a replica may have purged a tombstone, or ignored a state from the future. */
 const MAX_CLOCK_SPAN_MS = 10_000;
 

@@ -1,13 +1,13 @@
 // Decodes a randomly generated schedule, which is an array of integers, into steps such as actions, syncs and faults.
 import { Random } from "../../core/random-stream.ts";
 import {
-  BACKLOG_OPENING,
   EVENT_KINDS,
   type EventKind,
   eventCount,
   HEAD,
   HEADER,
   KIND,
+  readClosingSchedule,
   readOpeningNumber,
   SAME_OPERATION,
   STRIDE,
@@ -159,7 +159,8 @@ export class StepGenerator {
     const openingNumber = readOpeningNumber(schedule);
     if (openingNumber !== undefined) {
       const planner = new OpeningPlanner(execution, random);
-      this.opening = openingNumber === BACKLOG_OPENING ? planner.planBacklog() : planner.plan(openingNumber);
+      const closing = readClosingSchedule(schedule);
+      this.opening = closing ? planner.planClosing(closing) : planner.plan(openingNumber);
       return;
     }
     if (!isLong) this.planFirstSteps();
@@ -197,7 +198,8 @@ export class StepGenerator {
     const { application, time } = this.devices;
     if (!this.leavesTimersPending || !(application.profile?.hasTimers || time.hadTimers)) return step;
     if (step === undefined || !("id" in step)) return step;
-    if (step.event === "rest" || step.event === "absence" || step.event === "backlog") return step;
+    if (step.event === "rest" || step.event === "absence" || step.event === "backlog" || step.event === "wrong clock")
+      return step;
     const maxTimers = this.draw(TIMERS_TO_FIRE_CHOICES[step.event === "sync" ? "sync" : "other"]);
     if (step.event === "sync")
       return { ...step, maxTimers, deliveries: this.draw([step.deliveries, DELIVER_ALL_MESSAGES]) };

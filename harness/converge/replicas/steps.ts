@@ -94,14 +94,25 @@ export const appStepSchemas = [
   // Takes one replica offline for `ms`, while the others keep syncing. With `hasPunctualDay`, no timers are skipped on
   // the last day, so that daily jobs run.
   z.strictObject({ event: z.literal("absence"), id, region, ms: wholeNumber, hasPunctualDay: z.boolean().optional() }),
-  // Runs one action `count` times, without a sync in between.
-  z.strictObject({ event: z.literal("backlog"), id, region, name: z.string(), count: wholeNumber.max(100_000) }),
+  // Runs one action `count` times, without a sync in between. The replica `offline` stays away until the others have
+  // synced these changes.
+  z.strictObject({
+    event: z.literal("backlog"),
+    id,
+    region,
+    name: z.string(),
+    count: wholeNumber.max(100_000),
+    offline: region.optional(),
+  }),
+  // The replica runs an action while its clock is `ms` ahead. The clock is then corrected, and the others must sync.
+  z.strictObject({ event: z.literal("wrong clock"), id, region, name: z.string(), ms: wholeNumber }),
 ] as const;
 
 export type AppStep = z.infer<(typeof appStepSchemas)[number]>;
 export type ActionStep = Extract<AppStep, { event: "action" }>;
 export type AbsenceStep = Extract<AppStep, { event: "absence" }>;
 export type BacklogStep = Extract<AppStep, { event: "backlog" }>;
+export type WrongClockStep = Extract<AppStep, { event: "wrong clock" }>;
 export type MessageId = Pick<Extract<AppStep, { event: "drop" }>, keyof typeof messageIdFields>;
 export type RecordedChoice = z.infer<typeof recordedChoiceSchema>;
 export type ConcurrentCall = z.infer<typeof concurrentCallSchema>;
@@ -129,7 +140,7 @@ export const makeFullSyncStep = (stepId: number): AppStep => ({ event: "rest", i
 
 /** Lists simpler variants of a step for the shrinker to try, simplest first. */
 export function simplifyAppStep(step: AppStep, actions: readonly string[]): AppStep[] {
-  if (step.event === "rest") return [];
+  if (step.event === "rest" || step.event === "wrong clock") return [];
   if (step.event === "backlog") return listSmallerBacklogs(step.count).map((count) => ({ ...step, count }));
   if (step.event === "absence") {
     const { hasPunctualDay, ...quick } = step;
@@ -147,7 +158,7 @@ const listSmallerBacklogs = (count: number): number[] =>
   [0, 10, 20, 25, 50, 100, 200, 250, 500, 1_000].map((limit) => limit + 1).filter((size) => size < count);
 
 function listSimplerStepVariants(
-  step: Exclude<AppStep, { event: "rest" | "absence" | "backlog" }>,
+  step: Exclude<AppStep, { event: "rest" | "absence" | "backlog" | "wrong clock" }>,
   actions: readonly string[],
 ): AppStep[] {
   if (step.event === "wait") return WAIT_DURATIONS_MS.filter((ms) => ms < step.ms).map((ms) => ({ ...step, ms }));

@@ -94,11 +94,11 @@ export class ReplicaVirtualTime extends VirtualTime {
   }
 
   /** Suspends `process` while `work` runs. */
-  async whileSuspended(process: VirtualProcess, work: () => Promise<void>): Promise<void> {
+  async whileSuspended<Value>(process: VirtualProcess, work: () => Promise<Value>): Promise<Value> {
     this.suspended.add(process);
     process.stop();
     try {
-      await work();
+      return await work();
     } finally {
       this.suspended.delete(process);
       process.resume();

@@ -66,12 +66,17 @@ export const eventCount = (schedule: Int32Array): number => (schedule.length - H
 export const readOpeningNumber = (schedule: Int32Array): number | undefined =>
   schedule[HEAD.deep]! < 0 ? ~schedule[HEAD.deep]! : undefined;
 
-/**
- * The index of an application's schedule with a large backlog, which no search reaches by counting, and its opening
- * number.
- */
-export const BACKLOG_INDEX = 4_000_000_000;
-export const BACKLOG_OPENING = 2 ** 20;
+/** The scripted schedules with which an application's passing search ends. */
+const CLOSING_SCHEDULES = ["backlog", "removals", "wrong clock"] as const;
+export type ClosingSchedule = (typeof CLOSING_SCHEDULES)[number];
+/** The index of the first closing schedule, which no search reaches by counting, and its opening number. */
+const FIRST_CLOSING = { index: 4_000_000_000, opening: 2 ** 20 };
+
+export const indexOfClosingSchedule = (name: ClosingSchedule): number =>
+  FIRST_CLOSING.index + CLOSING_SCHEDULES.indexOf(name);
+
+export const readClosingSchedule = (schedule: Int32Array): ClosingSchedule | undefined =>
+  CLOSING_SCHEDULES[~schedule[HEAD.deep]! - FIRST_CLOSING.opening];
 
 /** The relative frequency of each kind of event. Half of the schedules use these weights unchanged. */
 const EVENT_WEIGHTS: Readonly<Record<EventKind, number>> = {
@@ -199,9 +204,10 @@ export class Generator {
     const schedule = this.generateNarrow(index);
     const openingNumber = index - Math.floor(index / RANDOM_IN_OPENING_EVERY);
     const { openingSchedules } = this.options;
-    const isBacklog = index === BACKLOG_INDEX && openingSchedules !== undefined;
-    if (isBacklog || (openingNumber < (openingSchedules ?? 0) && (index + 1) % RANDOM_IN_OPENING_EVERY !== 0)) {
-      schedule[HEAD.deep] = ~(isBacklog ? BACKLOG_OPENING : openingNumber);
+    const closingNumber = index - FIRST_CLOSING.index;
+    const isClosing = closingNumber in CLOSING_SCHEDULES && openingSchedules !== undefined;
+    if (isClosing || (openingNumber < (openingSchedules ?? 0) && (index + 1) % RANDOM_IN_OPENING_EVERY !== 0)) {
+      schedule[HEAD.deep] = ~(isClosing ? FIRST_CLOSING.opening + closingNumber : openingNumber);
       schedule[HEAD.regions] = this.options.regions[0]!;
     }
     return this.widenSome(schedule, index);

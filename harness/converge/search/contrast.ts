@@ -11,7 +11,19 @@ import type { Recording } from "../world/recorded-steps.ts";
 import type { Runner } from "../world/runner.ts";
 
 /** Steps that say nothing when they are removed: without a write or its transfer, there is nothing to lose. */
-const WORKLOAD = ["action", "sync", "rest", "backlog", "operation", "send", "deliver", "forward", "backup", "heal"];
+const WORKLOAD = [
+  "action",
+  "sync",
+  "rest",
+  "backlog",
+  "wrong clock",
+  "operation",
+  "send",
+  "deliver",
+  "forward",
+  "backup",
+  "heal",
+];
 const MAX_TRIES = 4;
 
 interface ShownView extends ComparedStep {

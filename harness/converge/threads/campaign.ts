@@ -8,7 +8,7 @@ import { MAX_DEFAULT_SEARCH_MS, MIN_SCHEDULES } from "../../search/minimum-depth
 import { addCountsByName, sum } from "../../statistics/sums.ts";
 import { type Warning, warning } from "../../verdict/warnings.ts";
 import type { CrdtRef, PlanWithDefaults } from "../plan.ts";
-import { BACKLOG_INDEX } from "../schedule/schedule.ts";
+import { type ClosingSchedule, indexOfClosingSchedule } from "../schedule/schedule.ts";
 import type { Counterexample } from "../search/counterexample.ts";
 import {
   addFailures,
@@ -79,9 +79,26 @@ const SLICE_MS = 1_000;
  */
 const EXTENSION_MS = 3_000;
 const MAX_EXTENDED_SEARCH_MS = 300_000;
-/** The backlog can take as long as a hundred schedules, so a shorter search omits it. */
-const MIN_SCHEDULES_FOR_BACKLOG = 100;
-const MAX_BACKLOG_MS = 20_000;
+/** A run with a thousand actions can take as long as a hundred schedules, so a shorter search omits it. */
+const MIN_SCHEDULES_FOR_LARGE_RUNS = 100;
+const MAX_LARGE_RUN_MS = 20_000;
+
+/** For each closing schedule: its name in reports, the counter that shows it ran, and what it needs in order to run. */
+const CLOSING_SCHEDULES = {
+  backlog: { label: "a large backlog", isLarge: true, evidence: "backlogs", needs: "use a higher --ops" },
+  removals: {
+    label: "many removals during a partition",
+    isLarge: true,
+    evidence: "missed backlogs",
+    needs: "it needs two replicas, and --ops 9 or more",
+  },
+  "wrong clock": {
+    label: "syncing after a wrong clock is corrected",
+    isLarge: false,
+    evidence: "corrected clocks",
+    needs: "it needs two replicas that can sync without a third",
+  },
+} as const satisfies Record<ClosingSchedule, object>;
 
 /**
  * Runs one CRDT's random search on a thread pool, until the time or schedule limit. The findings do not depend on which
@@ -130,12 +147,12 @@ export class Campaign {
     if (timeMs !== undefined) this.untilMs = performance.timeOrigin + this.startedMs + timeMs;
     const wasStarved = await this.workLongEnough(pool.threads);
     const elapsedMs = performance.now() - this.startedMs;
-    const untested = facts.testsBacklog ? await this.testBacklog(pool.threads[0]!) : undefined;
+    const untested = await this.close(pool.threads[0]!, facts);
     const broken = this.brokenSchedules.toSorted((a, b) => a.index - b.index);
     if (facts.actions && this.failed > 0) this.noteProgress("shrink");
     const found = withoutLesserFailures(this.found);
     const report: CampaignReport = {
-      facts: untested ? { ...facts, leftOut: [...(facts.leftOut ?? []), `a large backlog (${untested})`] } : facts,
+      facts: untested.length > 0 ? { ...facts, leftOut: [...(facts.leftOut ?? []), ...untested] } : facts,
       coverage: this.coverage,
       counts: addCountsByName([found.counts, countFailures(broken).counts]),
       broken: broken.length,
@@ -198,27 +215,42 @@ export class Campaign {
     }
   }
 
-  /**
-   * Runs the schedule with a large backlog, once for all shards. Returns the reason if it was skipped or did not
-   * finish.
-   */
-  private async testBacklog(thread: PooledThread): Promise<string | undefined> {
-    const { index, shard, schedules = Number.POSITIVE_INFINITY } = this.plan;
-    const { signal, hasKnownFindings } = this.options;
-    if (index !== undefined || shard.index > 0 || this.stopped || signal?.aborted) return undefined;
-    if (this.failed > 0 && !hasKnownFindings) return "it runs once the other schedules pass";
-    if (schedules * shard.count < MIN_SCHEDULES_FOR_BACKLOG)
-      return `use --schedules ${MIN_SCHEDULES_FOR_BACKLOG} or more`;
-    const graceMs = Math.min(MAX_BACKLOG_MS, graceMsOf(this.plan) ?? MAX_BACKLOG_MS);
-    const chunk = { first: BACKLOG_INDEX, stride: 1, count: 1, untilMs: absoluteNowMs(), graceMs };
+  /** Runs the closing schedules, once for all shards. Returns what was skipped or did not finish, with the reasons. */
+  private async close(thread: PooledThread, { closingSchedules = [] }: AdapterFacts): Promise<string[]> {
+    const { index, shard } = this.plan;
+    const untested: string[] = [];
+    if (index !== undefined || shard.index > 0) return untested;
+    for (const name of closingSchedules) {
+      if (this.stopped || this.options.signal?.aborted) break;
+      const { label, isLarge } = CLOSING_SCHEDULES[name];
+      const reason = this.explainSkip(isLarge) ?? (await this.runClosingSchedule(thread, name));
+      if (reason) untested.push(`${label} (${reason})`);
+    }
+    if (this.untilMs !== undefined && closingSchedules.length > 0) this.untilMs = absoluteNowMs();
+    return untested;
+  }
+
+  private explainSkip(isLarge: boolean): string | undefined {
+    const { shard, schedules = Number.POSITIVE_INFINITY } = this.plan;
+    if (this.failed > 0 && !this.options.hasKnownFindings) return "it runs once the other schedules pass";
+    const isShort = isLarge && schedules * shard.count < MIN_SCHEDULES_FOR_LARGE_RUNS;
+    return isShort ? `use --schedules ${MIN_SCHEDULES_FOR_LARGE_RUNS} or more` : undefined;
+  }
+
+  /** Returns the reason if the schedule did not test what it is meant to. */
+  private async runClosingSchedule(thread: PooledThread, name: ClosingSchedule): Promise<string | undefined> {
+    const graceMs = Math.min(MAX_LARGE_RUN_MS, graceMsOf(this.plan) ?? MAX_LARGE_RUN_MS);
+    const first = indexOfClosingSchedule(name);
+    const chunk = { first, stride: 1, count: 1, untilMs: absoluteNowMs(), graceMs };
     try {
       const { coverage, found } = await thread.call("runChunk", chunk);
-      // The backlog is a check after the search, so it does not count towards --schedules.
-      this.coverage.take({ ...coverage, schedules: 0 });
       this.found = addFailures([this.found, found]);
-      if (this.untilMs !== undefined) this.untilMs = absoluteNowMs();
-      if (coverage.schedules > 0) return this.coverage.evidence.has("backlogs") ? undefined : "use a higher --ops";
-      return `it took over ${formatDurationMs(graceMs)}; use --index ${BACKLOG_INDEX} to run it without a time limit`;
+      // A closing schedule is a check after the search, so it does not count towards --schedules.
+      this.coverage.take({ ...coverage, schedules: 0 });
+      const { evidence, needs } = CLOSING_SCHEDULES[name];
+      if (coverage.schedules > 0)
+        return found.best.length > 0 || this.coverage.evidence.has(evidence) ? undefined : needs;
+      return `it took over ${formatDurationMs(graceMs)}; use --index ${first} to run it without a time limit`;
     } catch (error) {
       if (!(error instanceof BrokenThread)) throw error;
       if (!error.wasStopped) this.brokenSchedules.push(crashOf(error));

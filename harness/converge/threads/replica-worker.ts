@@ -28,7 +28,15 @@ import { countOpeningSchedules } from "../replicas/opening.ts";
 import { profileApplication } from "../replicas/profile.ts";
 import { listEventKinds } from "../replicas/step-generator.ts";
 import { countDeclaredKeys, POOL_COUNT } from "../schedule/key-pool.ts";
-import { EVENT_KINDS, eventCount, Generator, HEAD, HEADER, STRIDE } from "../schedule/schedule.ts";
+import {
+  type ClosingSchedule,
+  EVENT_KINDS,
+  eventCount,
+  Generator,
+  HEAD,
+  HEADER,
+  STRIDE,
+} from "../schedule/schedule.ts";
 import {
   type Counterexample,
   describeHungSchedule,
@@ -92,8 +100,8 @@ export interface AdapterFacts {
   settledActions?: readonly string[];
   regionIds?: readonly string[];
   leftOut?: readonly string[];
-  /** True if the search should end with a large backlog. */
-  testsBacklog?: boolean;
+  /** The scripted schedules with which a passing search should end. */
+  closingSchedules?: readonly ClosingSchedule[];
 }
 
 /**

@@ -59,6 +59,8 @@ export type EvidenceCounter =
   | "checks at rest"
   | "absences"
   | "backlogs"
+  | "missed backlogs"
+  | "corrected clocks"
   | "messages with assumed delivery"
   | "broadcasts replayed to a late joiner"
   | "exceptions under clock skew";
