@@ -39,8 +39,9 @@ test("a lock's counterexample replays the lock of the checkout that it is in", a
   writeFileSync(copy, text.replace('"./src/', `"${laptop}/src/`));
   rmSync(join(laptop, "src"), { recursive: true });
   writeFileSync(join(runner, "src/lock.mjs"), BROKEN);
-  expect(await startHarness(["replay", copy, "--virtual"], runner)).toMatchObject({
+  // Even away from its run, the file is replayed in virtual time, where it was found.
+  expect(await startHarness(["replay", copy], runner)).toMatchObject({
     exitCode: 1,
-    stdout: expect.stringContaining("ownership"),
+    stdout: expect.stringMatching(/ownership.*simulated in virtual time/s),
   });
 });

@@ -12,6 +12,7 @@ import type { SourceExcerpt } from "../../results/common-schema.ts";
 import type { LockResult } from "../../results/lock-schema.ts";
 import { RESULT_FILE, readResult } from "../../results/store.ts";
 import { quoteSource } from "../../traffic/places/quote-source.ts";
+import { verdictOf } from "../../verdict/verdict.ts";
 import { toStoredFinding } from "../explore/status.ts";
 import { listPlannedFaults } from "./stored-plan.ts";
 
@@ -19,6 +20,7 @@ import { listPlannedFaults } from "./stored-plan.ts";
 interface FoundDefect {
   tag: string;
   title: string;
+  property?: string | undefined;
   /** True: no lock with a TTL can prevent this failure. */
   inherent: boolean;
   /**
@@ -37,7 +39,8 @@ export function findDefectOfPlanFile(path: string): FoundDefect | undefined {
     if (!defect) continue;
     const { tag, inherent, sources = [] } = defect;
     const located = sources.every(isUnchanged) ? { findings: findings as Finding[], sources } : undefined;
-    return { tag, title: causeOfDefect({ findings }, defect).title, inherent, located };
+    const property = findings[defect.findings[0] ?? -1]?.property;
+    return { tag, title: causeOfDefect({ findings }, defect).title, property, inherent, located };
   }
   return undefined;
 }
@@ -45,11 +48,29 @@ export function findDefectOfPlanFile(path: string): FoundDefect | undefined {
 const isUnchanged = ({ place, lines }: SourceExcerpt): boolean =>
   isDeepStrictEqual(quoteSource([{ place: resolve(place) }], ".")[0]?.lines, lines);
 
+const ONE_SCHEDULE = "A replay runs only one schedule, so it cannot show that the lock is correct.";
+
 /**
- * Moves the replayed defect to the top of the findings, adds its source lines, and rewords the note about the missing
- * baseline.
+ * Judges the replay of a search's schedule. It passes only in virtual time, where the schedule is played exactly, and
+ * only if it still tests the property that the defect violated.
+ * @param defect undefined if the file was copied away from its run
  */
-export function putReplayedDefectFirst(result: LockResult, { tag, located }: FoundDefect): LockResult {
+export function judgeScheduleReplay(replayed: LockResult, defect: FoundDefect | undefined): LockResult {
+  const result = defect ? putReplayedDefectFirst(replayed, defect) : replayed;
+  const { status, properties = [], simulated } = result;
+  if (status !== "passed")
+    return { ...result, statusReason: result.statusReason.replace(NO_BASELINE_MESSAGE, ONE_SCHEDULE) };
+  const property = defect?.property;
+  if (simulated && (property === undefined || properties.some(({ name }) => name === property))) return result;
+  const message = simulated
+    ? `The situation of the defect did not arise, so ${property} was not tested. Search again with \`harness explore\`.`
+    : "The situation of the counterexample may not have arisen, because real delays vary. `--virtual` replays it exactly.";
+  const untested = [...properties, { name: "the counterexample", state: "not tested", message } as const];
+  return { ...result, properties: untested, status: verdictOf(untested), statusReason: message };
+}
+
+/** Moves the replayed defect to the top of the findings, and adds its source lines. */
+function putReplayedDefectFirst(result: LockResult, { tag, located }: FoundDefect): LockResult {
   const findings = result.findings.map((finding) =>
     located
       ? { ...toStoredFinding(withSourceLinesFrom(located.findings, finding as Finding)), sources: located.sources }
@@ -58,10 +79,6 @@ export function putReplayedDefectFirst(result: LockResult, { tag, located }: Fou
   return {
     ...result,
     findings: findings.toSorted((a, b) => Number(findingTag(b) === tag) - Number(findingTag(a) === tag)),
-    statusReason: result.statusReason.replace(
-      NO_BASELINE_MESSAGE,
-      "A replay runs only one schedule, so it cannot show that the lock is correct.",
-    ),
   };
 }
 

@@ -29,13 +29,21 @@ import { isBuiltInSimulation } from "../simulation/find.ts";
 import { counterexamplePath, prepareSimulationReplay } from "../simulation/replay.ts";
 import { crdtOfCounterexample } from "../workloads.ts";
 import { prepareCounterexampleReplay } from "./counterexample.ts";
-import { describeDefectReplay, findDefectOfPlanFile, putReplayedDefectFirst } from "./defect.ts";
-import { isConvergePlan, namesUserModule, planPath, readConvergePlan, readLockPlan } from "./stored-plan.ts";
+import { describeDefectReplay, findDefectOfPlanFile, judgeScheduleReplay } from "./defect.ts";
+import {
+  isConvergePlan,
+  isSearchSchedule,
+  namesUserModule,
+  planPath,
+  ranInVirtualTime,
+  readConvergePlan,
+  readLockPlan,
+} from "./stored-plan.ts";
 
 const { redis, redisBin, runtime, allowFaultsOnExternal, virtual } = lockOptions;
 const real = flag({
   group: "Servers",
-  summary: "Replay a defect from harness explore on a real Redis, and report whether it reproduces",
+  summary: "Replay on a real Redis what was found in virtual time, and report whether it reproduces",
 });
 
 const inspect = flag({
@@ -85,9 +93,10 @@ export async function prepareReplayRun(
   if (values.real && values.virtual)
     throw invalidOptionsError("--real and --virtual are mutually exclusive: use only one of them.");
   const { kind, path } = findStored(named && followMovedRun(named, cwd), cwd);
-  if (values.real && kind !== "simulation" && !findDefectOfPlanFile(path)) {
+  const isFromVirtualTime = kind === "simulation" || (kind === "lock plan" && ranInVirtualTime(path));
+  if (values.real && !isFromVirtualTime) {
     throw invalidOptionsError(
-      `--real needs a defect file written by harness explore, such as harness-results/latest/defect-1.json, or counterexample.json for a simulation. ${named ?? path} is not one. To replay a plan on real processes, omit --real.`,
+      `--real needs a file from a run in virtual time, such as harness-results/latest/defect-1.json, or counterexample.json for a simulation. ${named ?? path} is not one. To replay a plan on real processes, omit --real.`,
     );
   }
   const debugging =
@@ -123,8 +132,12 @@ export async function prepareReplayRun(
       return await (await import("./app.ts")).prepareAppReplay(path, options, context);
     case "converge plan":
       return convergePlanReplay(path, { ...output, emitTest }, cwd);
-    case "lock plan":
-      return await lockPlanReplay(path, output, { ...values, redisBin }, cwd);
+    case "lock plan": {
+      const namesServer = [origins.redis, origins.redisBin, origins.runtime].some((origin) => origin?.kind === "flag");
+      const virtual = isSetByUser(origins.virtual) ? values.virtual : isFromVirtualTime && !values.real && !namesServer;
+      const real = isFromVirtualTime && !virtual;
+      return await lockPlanReplay(path, output, { ...values, redisBin, virtual, real }, cwd);
+    }
   }
 }
 
@@ -219,7 +232,7 @@ async function lockPlanReplay(
     externalServers: values.redis,
     redisBin: values.redisBin,
     runtime: values.runtime,
-    amend: defect && ((result: LockResult) => putReplayedDefectFirst(result, defect)),
+    amend: isSearchSchedule(plan) ? (result: LockResult) => judgeScheduleReplay(result, defect) : undefined,
   };
   return {
     request,

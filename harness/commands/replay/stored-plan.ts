@@ -10,6 +10,7 @@ import { expandSecretPlaceholders } from "../../core/config/secret-variables.ts"
 import { invalidOptionsError, UsageError } from "../../core/errors.ts";
 import { isBuiltInWorkload } from "../../core/folders.ts";
 import { refuseLargeFile, tryReadJsonFile } from "../../core/text-file.ts";
+import { tryOr } from "../../core/try-or.ts";
 import { networkFaults } from "../../faults/proxy/network/registry.ts";
 import { faultNamed } from "../../faults/registry.ts";
 import type { lockOptions } from "../../lock/options.ts";
@@ -37,6 +38,16 @@ export async function readLockPlan(path: string, servers: ServerValues): Promise
 export function namesUserModule(path: string): boolean {
   const { arms, job, queue, checks = [] } = rebind(readStoredPlan(path, "lock", parseLockPlan));
   return checks.length > 0 || ![job, queue, ...arms.map(({ lock }) => lock)].every(isBuiltInWorkload);
+}
+
+/** Whether a search chose this plan. The file says so itself, because users copy it away from its run. */
+export const isSearchSchedule = ({ excusesLimits }: LockPlan): boolean => excusesLimits === true;
+
+/** Whether a stored lock plan is a search's schedule, or belongs to a run with `--virtual`. */
+export function ranInVirtualTime(path: string): boolean {
+  if (isSearchSchedule(readStoredPlan(path, "lock", parseLockPlan))) return true;
+  const result = tryOr(() => readResult(dirname(path)), undefined);
+  return result?.kind === "lock" && result.simulated === true;
 }
 
 type ServerValues = Pick<OptionValues<typeof lockOptions>, "redis" | "redisBin" | "allowFaultsOnExternal" | "virtual">;
