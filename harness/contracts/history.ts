@@ -106,8 +106,13 @@ export interface FaultDetail {
    * as `client:2`.
    */
   hits?: readonly { source: string; atNs: number }[] | undefined;
-  /** For a failover of real servers: the keys that the primary had when it ended, and its replica did not. */
-  loss?: { atNs: number; keys: readonly string[] } | undefined;
+  /**
+   * For a failover: the keys that the primary had when it ended, and its replica did not. `isUnknown`: one of them did
+   * not list its keys. `detectMs`: how long the primary had to be silent before the promotion began.
+   */
+  loss?: { atNs: number; keys: readonly string[]; isUnknown?: boolean; detectMs?: number } | undefined;
+  /** At the end of a failover: when a command first named each lost key on the new primary. */
+  keyUses?: readonly { key: string; atNs: number }[] | undefined;
   /** True: the nodes are those of a Redis Cluster. */
   inCluster?: boolean;
   /** What the fault does to the servers, workers and clocks that a lock relies on. */
@@ -260,6 +265,8 @@ export type TraceDetail =
   | {
       /** From here on, the trace does not know what becomes of this key. */
       kind: "unknown";
+      /** Set if the reason is a command that the model of Redis lacks. */
+      command?: string | undefined;
       node: number;
       db?: number;
       physicalKey: string;

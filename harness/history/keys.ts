@@ -1,6 +1,6 @@
 import type { CommandDetail, TraceDetail } from "../contracts/history.ts";
 import type { TimeSpan } from "./fault-windows.ts";
-import { fieldsWithTtl, type KeyChange, type KeyWrite, keyChangeOf } from "./key-changes.ts";
+import { compareMembers, fieldsWithTtl, type KeyChange, type KeyWrite, keyChangeOf } from "./key-changes.ts";
 import {
   type CommandEvent,
   isCommandEvent,
@@ -176,6 +176,8 @@ export class KeyspaceReplayer {
   private unsureUntilNs = Number.NEGATIVE_INFINITY;
   private longestTtlMs = 0;
   private nowNs = 0;
+  /** Whether the condition of the running all-or-nothing write held. Undefined: one of its keys was unknown. */
+  private wasConditionMet: boolean | undefined;
 
   /**
    * @param states collects the lifetime of every Redis key as commands are replayed. Without it, only the current keys
@@ -231,18 +233,43 @@ export class KeyspaceReplayer {
         if (detail.command === "FLUSHALL" || key.db === (detail.db ?? 0)) this.clear(key, { how: "lost", event });
       return;
     }
+    const key = this.currentKeyOf(detail);
+    if (change.kind === "write") this.checkJointCondition(change, detail);
+    // What moves to an unknown key has still left its source.
+    if (key.unknown && change.kind === "rename" && key.physicalKey === change.to && !change.keepsSource)
+      this.forget(this.keyOf({ ...detail, physicalKey: change.from }), event);
+    if (key.unknown && !hasSureResult(change)) return;
+    if (key.unknown) this.settle(key);
+    // The replay tracks one expiry per key, so a hash whose fields have different TTLs becomes unknown.
+    const fields = fieldsWithTtl(change);
+    const hasOtherFields = fields && [...key.entries.keys()].some((field) => !fields.includes(field));
+    if (hasOtherFields && (change.kind !== "write" || this.wasConditionMet !== false)) this.forget(key, event);
+    else this.change(key, change, event);
+  }
+
+  /** A command's key, after any expiry that was due when the command ran. */
+  private currentKeyOf(detail: CommandDetail): Key {
     const key = this.keyOf(detail);
     const leftMs = key.expiresMs - detail.serverMs;
     if (Math.abs(leftMs) <= UNSURE_MS && detail.timeErrorNs !== 0) {
       this.expire(key, Math.min(key.expiresNs, this.nowNs));
       this.forget(key);
     } else if (leftMs < 0) this.expire(key, Math.min(key.expiresNs, this.nowNs));
-    if (key.unknown && !hasSureResult(change)) return;
-    if (key.unknown) this.settle(key);
-    // The replay tracks one expiry per key, so a hash whose fields have different TTLs becomes unknown.
-    const fields = fieldsWithTtl(change);
-    if (fields && [...key.entries.keys()].some((field) => !fields.includes(field))) this.forget(key, event);
-    else this.change(key, change, event);
+    return key;
+  }
+
+  /** A command is traced once per key, so a condition on all of its keys is checked only before the first is written. */
+  private checkJointCondition({ allOrNothing, onlyIf, onlyIfKey, members }: KeyWrite, detail: CommandDetail): void {
+    if (!allOrNothing) {
+      this.wasConditionMet = true;
+      return;
+    }
+    const [first = detail.physicalKey, ...others] = allOrNothing;
+    if (first !== detail.physicalKey) return;
+    const keys = [first, ...others].map((physicalKey) => this.currentKeyOf({ ...detail, physicalKey }));
+    const isMet = ({ entries }: Key) =>
+      fits(onlyIfKey, entries.size > 0) && members.every(([member]) => fits(onlyIf, entries.has(member)));
+    this.wasConditionMet = onlyIf !== "any" && keys.some(({ unknown }) => unknown) ? undefined : keys.every(isMet);
   }
 
   private followGuards({ client, command, args, physicalKey }: CommandDetail, { kind }: KeyChange): void {
@@ -280,15 +307,18 @@ export class KeyspaceReplayer {
       ({ how: "deleted", event, by: this.changeBy(event, key, { hasCondition }) }) as const;
     switch (change.kind) {
       case "write":
-        this.write(key, change, event);
+        if (this.wasConditionMet === undefined) this.forget(key, event);
+        else if (this.wasConditionMet) this.write(key, change, event);
         return;
-      case "delete":
-        if (change.ifValue === undefined || change.ifValue === key.entries.get("")?.value)
-          this.clear(key, ending(change.ifValue !== undefined));
+      case "delete": {
+        const { ifValue, unlessValue } = change;
+        const value = key.entries.get("")?.value;
+        if ((ifValue ?? value) === value && (unlessValue === undefined || unlessValue !== value))
+          this.clear(key, ending(ifValue !== undefined));
         return;
+      }
       case "remove":
-        for (const entry of key.entries.values()) {
-          if (!change.fits(entry.member, entry.value)) continue;
+        for (const entry of change.select([...key.entries.values()].sort(compareMembers))) {
           const overMs = change.isByName ? -1 : event.detail.serverMs + 1 - leaseEndMs(entry);
           if (overMs < 0) this.end(key, entry, ending(change.isByName));
           else this.expireMember(key, entry, event, this.nowNs - overMs * 1e6);
@@ -306,20 +336,23 @@ export class KeyspaceReplayer {
       case "rename":
         // RENAME is traced once per key, so apply it only for the destination.
         if (key.physicalKey === change.to)
-          this.rename(this.keyOf({ ...event.detail, physicalKey: change.from }), key, change, event);
+          this.rename(this.currentKeyOf({ ...event.detail, physicalKey: change.from }), key, change, event);
         return;
       default:
         this.forget(key, event);
     }
   }
 
-  private write(key: Key, { type, members, onlyIf, ifValue, ttlMs }: KeyWrite, event: CommandEvent): void {
+  private write(key: Key, change: KeyWrite, event: CommandEvent): void {
+    const { type, members, onlyIf, onlyIfKey, ifValue, update, ttlMs } = change;
     const { detail } = event;
-    for (const [member, value] of members) {
+    for (const [member, given] of members) {
       const found = key.entries.get(member);
-      if (onlyIf === (found ? "absent" : "present") || (ifValue !== undefined && ifValue !== found?.value)) continue;
+      if (!fits(onlyIf, found !== undefined) || (ifValue !== undefined && ifValue !== found?.value)) continue;
+      const value = update ? update(found?.value, given) : given;
+      if (value === undefined) continue;
       if (ttlMs !== undefined) this.setTtl(key, ttlMs, detail.serverMs);
-      const hasCondition = onlyIf === "absent" || ifValue !== undefined;
+      const hasCondition = onlyIf === "absent" || onlyIfKey === "absent" || ifValue !== undefined;
       const by = this.changeBy(event, key, { hasCondition, setsTtl: ttlMs !== undefined });
       if (found && this.continues(found, value, by)) {
         found.value = value;
@@ -354,20 +387,34 @@ export class KeyspaceReplayer {
     return entry;
   }
 
-  private rename(from: Key, to: Key, { onlyIf }: { onlyIf: string }, event: CommandEvent): void {
+  private rename(from: Key, to: Key, change: Extract<KeyChange, { kind: "rename" }>, event: CommandEvent): void {
+    const { onlyIf, keepsSource, member } = change;
+    if (from === to) return;
     // With no known source key, RENAME either failed or moved an untraced key, so the destination becomes unknown.
     if (from.entries.size === 0) {
       this.forget(to, event);
+      return;
+    }
+    if (member !== undefined) {
+      this.moveMember(from, to, member, event);
       return;
     }
     const moved = [...from.entries.values()];
     if (onlyIf === "absent" && to.entries.size > 0) return;
     const { expiresMs, expiresNs, ttlFrom } = from;
     const by = this.changeBy(event, from, { hasCondition: onlyIf === "absent", setsTtl: true });
-    this.clear(from, { how: "deleted", event, by });
+    if (!keepsSource) this.clear(from, { how: "deleted", event, by });
     this.clear(to, { how: "replaced", event, by });
     Object.assign(to, { expiresMs, expiresNs, ttlFrom });
     for (const entry of moved) this.begin(to, entry, by);
+  }
+
+  private moveMember(from: Key, to: Key, member: string, event: CommandEvent): void {
+    const entry = from.entries.get(member);
+    if (!entry) return;
+    this.end(from, entry, { how: "deleted", event, by: this.changeBy(event, from, { hasCondition: true }) });
+    if (from.entries.size === 0) this.setTtl(from, null, 0);
+    if (!to.entries.has(member)) this.begin(to, entry, this.changeBy(event, to, { hasCondition: true }));
   }
 
   private setTtl(key: Key, ttlMs: number | null, serverMs: number): void {
@@ -478,9 +525,13 @@ function leaseEndMs(entry: KeyLifetime): number {
 
 /** Whether a command determines the key's state regardless of its previous value. */
 function hasSureResult(change: KeyChange): boolean {
-  if (change.kind === "delete") return change.ifValue === undefined;
-  return change.kind === "write" && change.type === "string" && change.onlyIf === "any" && change.ttlMs !== undefined;
+  if (change.kind === "delete") return (change.ifValue ?? change.unlessValue) === undefined;
+  if (change.kind !== "write" || change.update) return false;
+  return change.type === "string" && change.onlyIf === "any" && change.ttlMs !== undefined;
 }
+
+const fits = (condition: KeyWrite["onlyIfKey"], isPresent: boolean): boolean =>
+  condition !== (isPresent ? "absent" : "present");
 
 function takesTtl(
   { expiresMs }: Key,

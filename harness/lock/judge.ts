@@ -13,6 +13,7 @@ import { findLostJobs, jobsChecker } from "./checks/jobs.ts";
 import { lockCheckers, sortBySeverity } from "./checks/registry.ts";
 import { analyzeLockRound, type LockRound } from "./checks/round.ts";
 import { type ClassifyAnomalyOptions, classifyAnomaly } from "./checks/sort-case.ts";
+import { listUnknownWrites } from "./checks/unknown-writes.ts";
 
 export interface LockCheckResults {
   /** One row for each lock and property. */
@@ -149,6 +150,7 @@ function tableOf(
       leftOut.push({ arm, name: checker.property, why: row });
       return [];
     }),
+    ...listUnknownWrites(arm, own),
     ...checks.map(({ name }) => {
       const evidence = { rounds: own.length, grants: own.some(({ holds }) => holds.length > 0) };
       return decidePassedOrUntested({ arm, name }, { claim: "lock: own check", evidence });

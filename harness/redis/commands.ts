@@ -22,6 +22,10 @@ const WRITING_SUBCOMMAND = /^(XGROUP (?!HELP)|FUNCTION (LOAD|DELETE|FLUSH|RESTOR
 export const isWrite = (command: string, subcommand = ""): boolean =>
   isFlagged(command, "write") || WRITING_SUBCOMMAND.test(`${command} ${subcommand}`);
 
+/** Whether a command writes, or is too new for ioredis's table to tell, like one from a module. */
+export const mayWrite = (command: string, subcommand = ""): boolean =>
+  isWrite(command, subcommand) || !exists(command.toLowerCase());
+
 /** The argument that marks Holdfast's own latency PINGs, so that they are not mistaken for the user's commands. */
 export const REFERENCE_WORD = "holdfast-reference";
 
@@ -47,7 +51,7 @@ export interface Expiry {
   isAbsolute: boolean;
 }
 
-/** The options of SET and GETEX that give an expiry. */
+/** The options of SET and similar commands that give an expiry. */
 const UNITS = new Map<string, Expiry>([
   ["EX", { ms: 1_000, isAbsolute: false }],
   ["PX", { ms: 1, isAbsolute: false }],
@@ -69,6 +73,14 @@ const UNIT_BY_COMMAND = new Map([
   ["HPEXPIREAT", "PXAT"],
 ]);
 
+/** The commands that take an expiry as an option, with the position of their first option. */
+const FIRST_OPTION_AT = new Map([
+  ["SET", 2],
+  ["GETEX", 1],
+  ["HSETEX", 1],
+  ["HGETEX", 1],
+]);
+
 export const isExpiryOption = (option: string): boolean => UNITS.has(option);
 
 /**
@@ -76,11 +88,12 @@ export const isExpiryOption = (option: string): boolean => UNITS.has(option);
  * value.
  */
 export function readExpiry(command: string, args: readonly string[]): Expiry | undefined {
-  if (command !== "SET" && command !== "GETEX" && command !== "HSETEX") {
+  const optionsAt = command === "MSETEX" ? 1 + 2 * Number(args[0]) : FIRST_OPTION_AT.get(command);
+  if (optionsAt === undefined) {
     const unit = UNIT_BY_COMMAND.get(command);
     return unit === undefined ? undefined : parseExpiry(command, unit, args[1]);
   }
-  for (let at = command === "SET" ? 2 : 1; at < args.length; at++) {
+  for (let at = optionsAt; at < args.length; at++) {
     const option = args[at]!.toUpperCase();
     if (isExpiryOption(option)) return parseExpiry(command, option, args[at + 1]);
     if (option === "FIELDS") break;

@@ -19,7 +19,10 @@ test.each([
   ["DELEX k IFEQ v", { kind: "delete", ifValue: "v" }],
   ["EVALSHA_RO sha 1 k", { kind: "none" }],
   ["PTTL k", { kind: "read" }],
-  ["APPEND k v", { kind: "unknown" }],
+  ["SETRANGE k 0 v", { kind: "unknown" }],
+  ["JSON.SET k $ 1", { kind: "unknown" }],
+  ["DUMP k", { kind: "read" }],
+  ["SPUBLISH k free", { kind: "none" }],
 ])("keyChangeOf determines how the Redis command %s changes its key", (text, change) => {
   const [command, ...args] = text.split(" ");
   expect(keyChangeOf({ command, args, serverMs: 10_000 })).toMatchObject(change);

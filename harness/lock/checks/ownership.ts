@@ -3,7 +3,12 @@ import { formatNanoseconds } from "../../core/words.ts";
 import { keyChangeOf } from "../../history/key-changes.ts";
 import type { AppliedKeyChange, KeyLifetime } from "../../history/keys.ts";
 import type { JobExecution } from "../../history/round-index.ts";
-import { type CommandEvent, isDirectClientCommand, listNonKeyArguments } from "../../history/trace-events.ts";
+import {
+  type CommandEvent,
+  isDirectClientCommand,
+  listNonKeyArguments,
+  mayBeToken,
+} from "../../history/trace-events.ts";
 import { MISSING_SITUATIONS } from "../../verdict/needs.ts";
 import {
   type AnnotatedEvent,
@@ -279,6 +284,11 @@ function diagnose(
     (text) => text !== "" && listNonKeyArguments(change.event.detail).includes(text),
   );
   if (token === undefined) return undefined;
+  if (entry.type === "hash" && token === entry.member && mayBeToken(entry.value) && ownKey?.value !== entry.value)
+    return provenCause(
+      `${command} names the field ${token}, and does not check which token it holds.`,
+      `Compare the field's value and ${act} it in one Lua script.`,
+    );
   if (ownKey && [ownKey.value, ownKey.member].includes(token))
     return provenCause(
       `Both holders had the same token, ${token}, so the ownership check passed for the wrong holder.`,

@@ -38,7 +38,7 @@ const SCRIPT_LENGTH = 64;
  * long JSON value.
  */
 export const MAX_ARGUMENT_LENGTH = 512;
-const ON_ALL_KEYS = new Set(["FLUSHALL", "FLUSHDB"]);
+const ON_ALL_KEYS = new Set(["FLUSHALL", "FLUSHDB", "SWAPDB"]);
 const OF_TRANSACTIONS = new Set(["MULTI", "EXEC", "DISCARD", "UNWATCH"]);
 
 /** Matches the built-in queues' keys, which the trace omits. The queue may share the lock's server. */

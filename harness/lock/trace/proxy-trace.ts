@@ -26,6 +26,8 @@ export class ProxyTrace {
   private readonly wallMinusMonotonicMs = Date.now() - Number(process.hrtime.bigint()) / 1e6;
   private nowMs = 0;
   private lines: CommandLine[] = [];
+  /** The command of the current request that the model cannot run. */
+  private lacking: string | undefined;
   private reply: Buffer | undefined;
   private round:
     | { interpret: ReturnType<typeof createMonitorInterpreter>; record: TraceEventSink; stamp(atNs: bigint): number }
@@ -37,7 +39,9 @@ export class ProxyTrace {
       nowMs: () => this.nowMs,
       schedule: () => () => {},
       onCommand: (line) => this.lines.push(line),
-      onGap() {},
+      onGap: ({ what }) => {
+        this.lacking = what;
+      },
     });
   }
 
@@ -68,6 +72,7 @@ export class ProxyTrace {
     if (isTransaction ? !/^exec$/i.test(last[0] ?? "") : keys.length === 0 && !REPEATED.test(last[0] ?? "")) return;
     this.nowMs = Math.max(this.nowMs, this.wallMinusMonotonicMs + Number(answer.atNs) / 1e6);
     this.lines = [];
+    this.lacking = undefined;
     if (answer.value === "error" || (isTransaction && answer.value === "null")) {
       // The request failed, so it is not replayed. Even a failed EXEC clears every WATCH.
       if (isTransaction) this.send(source, ["UNWATCH"]);
@@ -105,11 +110,11 @@ export class ProxyTrace {
   private record(atNs: bigint, unknownKeys: readonly string[]): void {
     if (!this.round) return;
     const { interpret, record, stamp } = this.round;
-    const { node, lines } = this;
+    const { node, lines, lacking: command } = this;
     const forget = () => {
       for (const physicalKey of unknownKeys)
         record(stamp(atNs), {
-          detail: { kind: "unknown", node, db: lines[0]?.db ?? 0, physicalKey } satisfies TraceDetail,
+          detail: { kind: "unknown", command, node, db: lines[0]?.db ?? 0, physicalKey } satisfies TraceDetail,
         });
     };
     forget();

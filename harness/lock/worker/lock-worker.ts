@@ -422,9 +422,9 @@ export async function smokeTestLock(
 
 /** The commands that locks use and that older servers lack, with the first server that has them. */
 const NEWER_COMMANDS: readonly (readonly [RegExp, string])[] = [
-  [/^(DELEX|DIGEST)$/i, "Redis 8.4"],
+  [/^(DELEX|DIGEST|MSETEX)$/i, "Redis 8.4"],
   [/^DELIFEQ$/i, "Valkey 9.0"],
-  [/^H(SETEX|GETEX)$/i, "Redis 8.0"],
+  [/^H(SETEX|GETEX|GETDEL)$/i, "Redis 8.0"],
   [/^HP?(EXPIRE|EXPIREAT|TTL)$/i, "Redis 7.4"],
 ];
 
@@ -433,7 +433,7 @@ function adviseOnUnknownCommand(failure: string): string | undefined {
   const server = NEWER_COMMANDS.find(([names]) => names.test(command))?.[1];
   return (
     server &&
-    `${command.toUpperCase()} needs ${server} or later, and this run's server is older or of another kind. Choose such a server with --redis-bin or --redis.`
+    `${command.toUpperCase()} needs ${server} or later, and this run's server is older or of another kind. Put such a server first on PATH, or set HARNESS_REDIS_BIN to its folder.`
   );
 }
 
