@@ -63,6 +63,8 @@ export interface FaultEffects {
   hitsOneCommand?: boolean;
   /** True: a reply can arrive long after the server has sent it. */
   holdsReplies?: boolean;
+  /** True: open connections never carry anything again, and are not closed either. */
+  silencesConnections?: boolean;
   /**
    * Keys disappear that no client deleted. `amnesia`: a server restarted without its keys. `power loss`: a server lost
    * its last writes. `failover`: the new primary does not have the last writes.

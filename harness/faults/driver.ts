@@ -119,7 +119,7 @@ export function driveFaults(options: FaultDriverOptions): FaultDriver {
     fault: PlannedFault,
     action: "inject" | "heal",
     atNs: number,
-    { error, doneAtNs, hits, loss }: { error?: unknown } & Pick<FaultDetail, "doneAtNs" | "hits" | "loss"> = {},
+    { error, doneAtNs, hits, loss, keyUses }: { error?: unknown } & Partial<FaultDetail> = {},
   ) => {
     if (error !== undefined) options.onError?.(error);
     const detail: FaultDetail = {
@@ -133,6 +133,7 @@ export function driveFaults(options: FaultDriverOptions): FaultDriver {
       doneAtNs,
       hits,
       loss,
+      keyUses,
       ...(system.topology.cluster && { inCluster: true }),
     };
     journal?.record({
@@ -155,7 +156,7 @@ export function driveFaults(options: FaultDriverOptions): FaultDriver {
       if (definition.group === "redis" && definition.lasts && [...begun].some((other) => mayClash(other, fault)))
         throw new Error(`another ${fault.name} fault is already active on this server`);
       begun.add(fault);
-      const injection = await injectFault(definition, system, fault);
+      const injection = await injectFault(definition, system, fault, signal);
       inForce.set(fault, injection);
       const returnedNs = now();
       const { injectedAtNs } = injection;
@@ -175,7 +176,8 @@ export function driveFaults(options: FaultDriverOptions): FaultDriver {
     try {
       const endedNs = await injection.heal();
       const hits = injection.hits?.map(({ source, atNs }) => ({ source, atNs: Number(atNs - startNs) }));
-      record(fault, "heal", typeof endedNs === "bigint" ? Number(endedNs - startNs) : now(), { hits });
+      const keyUses = injection.keyUses?.map(({ key, atNs }) => ({ key, atNs: Number(atNs - startNs) }));
+      record(fault, "heal", typeof endedNs === "bigint" ? Number(endedNs - startNs) : now(), { hits, keyUses });
     } catch (error) {
       record(fault, "heal", now(), { error });
     }
@@ -300,9 +302,10 @@ async function injectFault(
   definition: FaultDefinition,
   system: SystemUnderTest,
   fault: PlannedFault,
+  signal: AbortSignal,
 ): Promise<Injection> {
   if ("inject" in definition) {
-    return definition.inject(system, { ...fault, parameters: withDefaults(definition, fault.parameters) });
+    return definition.inject(system, { ...fault, parameters: withDefaults(definition, fault.parameters) }, signal);
   }
   const { network } = system;
   if (!network) throw new Error(`${fault.name} needs Holdfast's network proxy, which this run does not use`);

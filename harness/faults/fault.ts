@@ -1,4 +1,5 @@
 import type { FaultWithEffects, PlannedFault } from "../contracts/fault.ts";
+import type { FaultDetail } from "../contracts/history.ts";
 import type { RedisNodeHandle } from "../redis/node-handle.ts";
 import type { RunningTopology } from "../redis/topologies/topology.ts";
 import type { ServedServer, VirtualInjection } from "./models.ts";
@@ -88,8 +89,8 @@ export interface SystemUnderTest {
   topology: RunningTopology;
   workers: readonly FaultWorker[];
   network: FaultNetwork | undefined;
-  /** Lists a server's keys, or gives undefined if it does not answer. Absent where nobody asks what a fault lost. */
-  listKeys?(server: Pick<RedisNodeHandle, "admin">): Promise<string[] | undefined>;
+  /** True if the run reports what a failover costs: its outage, and the keys that it loses. */
+  measuresFailovers?: boolean;
 }
 
 /**
@@ -110,7 +111,9 @@ export interface Injection {
   /** The commands that a network fault affected. Filled in by `heal`, if the fault matches specific commands. */
   hits?: FaultEnd["hits"];
   /** The keys that a failover lost, and when the primary still had them, in monotonic ns. */
-  loss?: { atNs: bigint; keys: readonly string[] } | undefined;
+  loss?: (Omit<NonNullable<FaultDetail["loss"]>, "atNs"> & { atNs: bigint }) | undefined;
+  /** When a command first named each lost key on the new primary. Filled in by `heal`. */
+  keyUses?: readonly { key: string; atNs: bigint }[] | undefined;
 }
 
 /** A fault of a server or a worker. */
@@ -125,8 +128,8 @@ export interface ProcessFaultDefinition extends FaultWithEffects {
    * advance its clock.
    */
   leavesTtlsWritable?: boolean;
-  /** Injects the fault into real processes. */
-  inject(system: SystemUnderTest, fault: PlannedFault): Promise<Injection>;
+  /** Injects the fault into real processes. The signal ends a long wait when the run is interrupted. */
+  inject(system: SystemUnderTest, fault: PlannedFault, signal?: AbortSignal): Promise<Injection>;
   /**
    * How the fault is injected with `--virtual` and in searches. `same as real`, the default, calls `inject`. That works
    * if `inject` needs only signals, and commands that the model of Redis has.

@@ -114,7 +114,9 @@ function addHotKeys(rounds: readonly HotKeyFigures[], mean: Mean): HotKeyFigures
 }
 
 function addFailovers(rounds: readonly FailoverFigures[]): FailoverFigures {
+  const detectMs = [...new Set(rounds.flatMap((round) => round.detectMs ?? []))];
   return {
+    ...(detectMs.length > 0 && { detectMs }),
     downtime: mergeLatencies(rounds.map(({ downtime }) => downtime)),
     ...sumFields(rounds, "heldLocks", "lostLocks"),
   };

@@ -173,6 +173,8 @@ const failoverFiguresSchema = z.object({
   /** The locks that workers held when the server ended, and how many of them were gone afterwards. */
   heldLocks: z.int(),
   lostLocks: z.int(),
+  /** The failovers' detection times, each listed once. 0 is an immediate promotion. Absent on Redlock. */
+  detectMs: z.array(z.number()).optional(),
 });
 
 /** One limit of `--assert`, judged for one lock. */

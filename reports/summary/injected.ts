@@ -12,7 +12,7 @@ export function describeInjectedFaults(result: LockResult): string {
   const described = listInjected(result)
     .toSorted(byDisplayRank)
     .map((fault) =>
-      failovers > 0 && fault.name === ofFailovers ? describeFailovers(fault, failovers) : describeFault(fault),
+      failovers > 0 && fault.name === ofFailovers ? describeFailovers(fault, failovers, result) : describeFault(fault),
     );
   const kinds = Map.groupBy(described, ({ kind, unit }) => `${kind}\n${unit}`);
   const named = [...kinds.values()].map((same) => {
@@ -69,9 +69,21 @@ const pauseNames = new Map([
 
 export const isPauseFault = ({ name }: FaultRecord): boolean => pauseNames.has(name);
 
-function describeFailovers({ name, target }: FaultRecord, count: number): DescribedFault {
+function describeFailovers({ name, target }: FaultRecord, count: number, result: LockResult): DescribedFault {
   const ofServers = `${plural(count, "loss", "losses")} of ${plural(target.split(" ").length, "server")}`;
-  return { kind: name === "redis-kill" ? ofServers : plural(count, "failover"), sizeMs: undefined };
+  if (name === "redis-kill") return { kind: ofServers, sizeMs: undefined };
+  return { kind: plural(count, "failover"), sizeMs: undefined, unit: `(${listFailoverConditions(result).join(", ")})` };
+}
+
+/** What a failover's cost depends on. Results of earlier releases record no detection time. */
+function listFailoverConditions(result: LockResult): string[] {
+  const all = listInjected(result).flatMap(({ name, params }) => (name === "redis-failover" ? [params] : []));
+  const write = (valuesMs: number[], label: string) =>
+    valuesMs.length === 0 ? [] : `${joinWithAnd([...new Set(valuesMs)].map(writeMs))} ${label}`;
+  const detectionsMs = result.arms.flatMap(({ failover }) => failover?.detectMs ?? []);
+  const lagsMs = all.map(({ lag = 0 }) => Number(lag));
+  const vanished = all.some(({ primary }) => primary === "vanished") ? "vanished host" : [];
+  return [vanished, write(detectionsMs, "detection"), write(lagsMs, "lag")].flat();
 }
 
 function describeFault(fault: FaultRecord): DescribedFault {

@@ -37,9 +37,12 @@ export function connectSingle<Names extends string>(
   return { client, db: node.db };
 }
 
+const SLOTS_REFRESH_MS = 1_000;
+
 /**
  * Connects an ioredis client. Unless the context overrides them, ioredis's defaults apply: commands are resent after a
- * reconnect, and never time out. Connection errors reach the caller as failed commands.
+ * reconnect, and never time out. Connection errors reach the caller as failed commands. The client also watches for
+ * failovers, because by default it would wait for a vanished primary until TCP gives up.
  */
 export function connectNode(
   node: LockNode,
@@ -52,8 +55,9 @@ export function connectNode(
     ? (new Cluster(node.cluster.nodes, {
         redisOptions,
         scripts: options.scripts,
+        slotsRefreshInterval: SLOTS_REFRESH_MS,
       } as never) as unknown as Redis)
-    : new Redis(redisOptions);
+    : new Redis(node.sentinel ? { failoverDetector: true, ...redisOptions } : redisOptions);
   client.on("error", () => {});
   return client;
 }

@@ -5,8 +5,8 @@ import { setTimeout as sleep } from "node:timers/promises";
 import type { Redis } from "ioredis";
 import type { FaultEffects, FaultParameter, FaultParameters, PlannedFault } from "../../contracts/fault.ts";
 import type { RedisServer } from "../../redis/server.ts";
-import { roleOf } from "../../redis/server-info.ts";
-import { nowNs, type SystemUnderTest } from "../fault.ts";
+import { nowNs } from "../fault.ts";
+import { redisFailover } from "./failover.ts";
 import {
   ownServers,
   readDirective,
@@ -238,72 +238,6 @@ async function untilLoading({ name, host, port, admin }: RedisServer): Promise<R
   }
   client.disconnect();
   throw new Error(`${name} did not reply LOADING within ${LOADING_LIMIT_MS} ms`);
-}
-
-/**
- * A failover that loses writes. It silently cuts the replication link, and kills the primary a moment later. A replica
- * that lacks the last writes is then promoted, by the sentinels or else by this fault, which also redirects the
- * clients. Pausing the replica instead would lose nothing, because the writes would wait in its socket.
- */
-export const redisFailover = redisFault({
-  name: "redis-failover",
-  aliases: ["failover"],
-  summary: "The primary dies before its last writes reach the replica, and the replica is promoted",
-  parameters: {
-    lag: {
-      type: "duration",
-      summary: "How long replication is down before the primary is killed",
-      default: "500ms",
-      min: 0,
-    },
-  },
-  defaultTarget: "node:1",
-  topologies: ["replicated", "sentinel", "cluster"],
-  lasts: true,
-  needsOwnServer: "always",
-  leavesTtlsWritable: true,
-  harmsQueue: true,
-  effects: () => ({ server: "gone", takesKeys: "failover" }),
-  style: { colour: "redis", pattern: "solid" },
-  async inject(system, fault) {
-    const [primary] = ownServers(system, fault);
-    const { network, nodes, topology } = system;
-    if (!network) throw new Error("redis-failover needs Holdfast's network proxy to cut the replication link");
-    const { cluster, sentinelGroup: sentinels } = topology;
-    const shard = cluster && primary ? [cluster.partnerOf(primary.name)] : nodes;
-    const replicas = shard.filter(({ name, server }) => server && name !== primary?.name);
-    const [successor] = replicas;
-    if (!primary || !successor) throw new Error("redis-failover needs a primary and a replica: --topology replicated");
-    await refuseUnlessPrimary(system, primary);
-    const injectedAtNs = nowNs();
-    const cut = `${fault.id}-cut`;
-    await network.setFault(cut, {
-      name: "black-hole",
-      targets: [],
-      parameters: {},
-      sides: { a: replicas.map(({ name }) => name), b: [primary.name] },
-    });
-    await sleep(Number(fault.parameters.lag));
-    const [written, atNs] = [await system.listKeys?.(primary), nowNs()];
-    await primary.kill();
-    const replicated = written && (await system.listKeys?.(successor));
-    const loss = replicated && { atNs, keys: [...new Set(written).difference(new Set(replicated))] };
-    if (cluster) await cluster.promote(successor.name);
-    else if (!sentinels) {
-      await successor.admin.call("REPLICAOF", "NO", "ONE");
-      await network.redirect?.(primary.name, successor.name);
-    }
-    return { injectedAtNs, loss, heal: () => network.clearFault(cut) };
-  },
-  inVirtualTime: "same as real",
-});
-
-/** Throws unless the failover's target is currently a primary. An earlier failover may have changed the roles. */
-async function refuseUnlessPrimary({ nodes, topology }: SystemUnderTest, { name, admin }: RedisServer): Promise<void> {
-  if (topology.cluster && (await roleOf(admin)) !== "master") throw new Error(`${name} is not a primary`);
-  const index = await topology.sentinelGroup?.primary();
-  const now = index === undefined ? name : nodes[index]?.name;
-  if (now !== name) throw new Error(`${name} cannot fail over, because ${now} is now the primary`);
 }
 
 export const restartFaults = [redisKill, redisRestart, redisPowerLoss, redisLoading, redisFailover];

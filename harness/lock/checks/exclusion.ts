@@ -23,7 +23,7 @@ import {
 } from "./checker.ts";
 import { effectsByJob } from "./effects.ts";
 import { findFailedRenewal } from "./failed-renewal.ts";
-import { findLocksLostInFailovers, LOST_IN_FAILOVER } from "./failover.ts";
+import { explainUncountedLosses, findLocksLostInFailovers, LOST_IN_FAILOVER } from "./failover.ts";
 import { type LockHold, type PromisedLease, trimClockError } from "./holds.ts";
 import type { LockRound } from "./round.ts";
 import type { OverlappingHolders } from "./takeover.ts";
@@ -152,13 +152,15 @@ export const mutualExclusionChecker: LockPropertyChecker = {
     ...lateEffectsOf(round),
     ...findLocksLostInFailovers(round),
   ],
-  doubts: (round) =>
-    findHolderOverlaps(round).flatMap((overlap) => {
+  doubts: (round) => [
+    ...explainUncountedLosses(round),
+    ...findHolderOverlaps(round).flatMap((overlap) => {
       const waitedMs = starvedMs(round, overlap);
       if (waitedMs === undefined) return [];
       const who = workerName(overlap.earlier.execution);
       return `The machine was too busy: ${whoHeld(overlap)}, and ${who} had to wait up to ${formatNanoseconds(waitedMs * 1e6)} for a CPU when its lock was due for renewal.`;
     }),
+  ],
 };
 
 export interface LockHolderOverlap extends OverlappingHolders {

@@ -23,7 +23,9 @@ export interface Failover {
   window: FaultWindow;
   /** When the server ended, which is after replication was cut. */
   serverEndedNs: number;
-  /** The locks that workers held at that moment. */
+  /** What the servers' keys showed. Absent on Redlock, and in a search. */
+  loss: FaultDetail["loss"];
+  /** The locks that Redis had granted by then, and that workers had not released. */
   held: LockHold[];
   lost: LockHold[];
 }
@@ -37,9 +39,34 @@ export const listFailovers = memoizePerObject((round: LockRound): Failover[] =>
       const held = round.holds.filter(({ startNs, endNs }) => startNs <= serverEndedNs && serverEndedNs < endNs);
       const withLostKey = findOwners(loss?.keys ?? [], held, round);
       const lost = held.filter((hold) => withLostKey.includes(hold) || wasToldOfLoss(hold, round));
-      return { window, serverEndedNs, held, lost };
+      const late = round.holds.filter(
+        ({ acquire, startNs }) => (acquire.invoke?.atNs ?? startNs) <= serverEndedNs && serverEndedNs < startNs,
+      );
+      const lostLate = late.filter((hold) => isLateGrantLost(hold, window, round));
+      const heldLate = late.filter(
+        (hold) => lostLate.includes(hold) || round.entriesOf(hold).some(({ startNs }) => startNs <= serverEndedNs),
+      );
+      return { window, serverEndedNs, loss, held: [...held, ...heldLate], lost: [...lost, ...lostLate] };
     }),
 );
+
+/**
+ * Whether the former primary granted a lock whose worker learned of that only after the failure. If a command named the
+ * key on the new primary before then, the acquire may have started over there, as it does after a lost reply.
+ */
+function isLateGrantLost(hold: LockHold, { injected, healed, endNs }: FaultWindow, round: LockRound): boolean {
+  const { loss } = (injected?.detail ?? {}) as Partial<FaultDetail>;
+  const { keyUses } = (healed?.detail ?? {}) as Partial<FaultDetail>;
+  if (!loss || !keyUses || hold.startNs > endNs) return false;
+  const traced = round.commandsOn(hold.key, { startNs: 0, endNs }).map(({ detail }) => detail.physicalKey);
+  const keys = loss.keys.filter((key) => isNamedAfter(key, hold) || traced.includes(key));
+  return keys.length > 0 && !keyUses.some(({ key, atNs }) => keys.includes(key) && atNs <= hold.startNs);
+}
+
+export const explainUncountedLosses = (round: LockRound): string[] =>
+  listFailovers(round).some(({ loss, held }) => loss?.isUnknown && held.length > 0)
+    ? ["A server did not list its keys during the failover, so it is unknown which locks were lost."]
+    : [];
 
 /** Whether a Redis key contains a lock's name, and not just the start of a longer name. */
 const isNamedAfter = (key: string, { key: name }: LockHold): boolean =>

@@ -61,6 +61,11 @@ export function detectHang(
         `The lock keeps retrying: it sent ${attempts} commands for this key during the call.`,
         "Do not retry a renewal or a release once Redis has answered that the key is lost. With redlock, pass a high retryCount only to acquire.",
       );
+    if (faults.some(({ effects }) => effects.silencesConnections))
+      return provenCause(
+        "The primary's host vanished without closing its connections, and the call kept waiting.",
+        `${round.plan.topology === "cluster" ? "With ioredis, set slotsRefreshInterval on the Cluster" : "With ioredis, set failoverDetector: true"}, so that the client finds the new primary. With other clients, set a socket timeout. A command timeout alone keeps the dead connection.`,
+      );
     if (fault)
       return provenCause(
         `The call kept waiting while the fault ${fault.name} kept Redis from answering.`,

@@ -6,7 +6,7 @@ import { messageOf } from "../../core/errors.ts";
 import { sleepUnlessAborted, unlessAborted } from "../../core/waiting.ts";
 import { driveFaults } from "../../faults/driver.ts";
 import type { FaultDefinition, SystemUnderTest } from "../../faults/fault.ts";
-import { redisFailover } from "../../faults/redis/restarts.ts";
+import { redisFailover } from "../../faults/redis/failover.ts";
 import { type Journal, teeJournal } from "../../history/journal.ts";
 import type { RedisNodeHandle } from "../../redis/node-handle.ts";
 import { roleOf } from "../../redis/server-info.ts";

@@ -1,6 +1,5 @@
 // Connects one round to real servers: its queues, effect logs, journals and command trace.
-import { awaitWithTimeout, unlessAborted } from "../../core/waiting.ts";
-import type { SystemUnderTest } from "../../faults/fault.ts";
+import { unlessAborted } from "../../core/waiting.ts";
 import { type Journal, journalPath, openJournal } from "../../history/journal.ts";
 import { startRedisCommandTrace, type TraceRecorder } from "../trace/node-trace.ts";
 import { type ArmRoundPhase, type JobHandlerResources, type RoundCommandTrace, runArmRound } from "./arm-round.ts";
@@ -66,7 +65,12 @@ export async function runRealRound(armRound: PlannedArmRound, options: RealRound
       trace: plan.trace && arm.role === "lock" ? armRoundTrace(servers, startNs) : undefined,
       readCounters: hasOnlyWorkloadCommands(plan) ? () => readServerCounters(servers.topology.nodes) : undefined,
       watchProcessors: round.faults.length === 0 ? watchCpuUtilization : undefined,
-      system: { nodes: servers.topology.nodes, topology: servers.topology, network: servers.network, listKeys },
+      system: {
+        nodes: servers.topology.nodes,
+        topology: servers.topology,
+        network: servers.network,
+        measuresFailovers: true,
+      },
       answers: servers.answers,
     });
   } finally {
@@ -78,16 +82,6 @@ export async function runRealRound(armRound: PlannedArmRound, options: RealRound
     }
   }
 }
-
-/** How long a fault waits for a server's keys. Another fault may have paused that server. */
-const LIST_KEYS_MS = 1_000;
-
-const listKeys: NonNullable<SystemUnderTest["listKeys"]> = ({ admin }) =>
-  awaitWithTimeout(
-    LIST_KEYS_MS,
-    admin.keys("*").catch(() => undefined),
-    () => undefined,
-  );
 
 function openOrchestratorJournal(
   { round: { round }, arm, armIndex }: PlannedArmRound,

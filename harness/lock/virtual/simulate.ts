@@ -174,7 +174,7 @@ async function runRound(
       readCounters: hasOnlyWorkloadCommands(plan) ? countCommands(servers) : undefined,
       startNs: 0n,
       journal: journalOf(time.current, 0),
-      system: { nodes: topology.nodes, topology, network: proxy },
+      system: { nodes: topology.nodes, topology, network: proxy, measuresFailovers: !plan.excusesLimits },
       async answers() {},
       definitionOf: (name) => simulatedFault(name, servers),
       signal,

@@ -9,6 +9,7 @@ import { ownedNode, type RedisNodeHandle, waitForReplicaSync } from "../node-han
 import { startRedisServer } from "../server.ts";
 import { readInfoField } from "../server-info.ts";
 import {
+  DEFAULT_DETECTION_MS,
   firstUnplannedExit,
   type RunningTopology,
   revive,
@@ -29,6 +30,9 @@ const CLUSTER_CONFIG = {
   "cluster-replica-no-failover": "yes",
   "cluster-allow-replica-migration": "no",
   "cluster-require-full-coverage": "no",
+  "cluster-node-timeout": "15000",
+  // A replica is elected however long a fault has cut it off.
+  "cluster-replica-validity-factor": "0",
 } as const;
 
 const AGREE_TIMEOUT_MS = 30_000;
@@ -59,16 +63,27 @@ export async function startCluster(context: TopologyContext): Promise<RunningTop
     await stopAll(servers);
     throw error;
   }
+  let hadSlowElection = false;
+  const memberNamed = (name: string) => members.find((one) => one.name === name)!;
   return {
     nodes: members,
     clientNodes: members.slice(0, 1),
     cluster: {
       primaries: shards.map(({ primary }) => primary),
       partnerOf: (name) => members[(members.findIndex((one) => one.name === name) + SHARDS) % members.length]!,
-      promote: (name) => promote(members.find((one) => one.name === name)!, members),
+      promote: (name) => promote(memberNamed(name), members),
+      allowElection(name, nodeTimeoutMs) {
+        hadSlowElection ||= nodeTimeoutMs > DEFAULT_DETECTION_MS;
+        return allowElection(memberNamed(name), members, nodeTimeoutMs);
+      },
     },
     async reset() {
-      await Promise.all(servers.map(revive));
+      // For up to four node timeouts after an election, a node neither stands nor votes again. A restart ends that.
+      await Promise.all(
+        servers.map((server) => (hadSlowElection ? server.restart({ emptied: true }) : revive(server))),
+      );
+      hadSlowElection = false;
+      for (const member of members) await until(`${member.name} sees a failed node`, () => seesAllAlive(member));
       for (const { primary, replica } of shards) {
         if (!(await isOwner(primary, replica))) {
           await waitForReplicaSync(replica, [primary]);
@@ -151,6 +166,42 @@ async function promote(replica: Member, members: readonly Member[]): Promise<voi
   }
 }
 
+async function allowElection(
+  replica: Member,
+  members: readonly Member[],
+  nodeTimeoutMs: number,
+): Promise<(signal: AbortSignal) => Promise<void>> {
+  const listRunning = () => members.filter(({ server }) => server?.alive && !server.isPaused);
+  const configure = (
+    nodes: readonly Member[],
+    name: keyof typeof CLUSTER_CONFIG,
+    value = CLUSTER_CONFIG[name] as string,
+  ) => Promise.all(nodes.map(({ admin }) => admin.config("SET", name, value)));
+  await configure(listRunning(), "cluster-node-timeout", String(nodeTimeoutMs));
+  // This is Redis's default: from the detection until the election, no shard serves.
+  await configure(listRunning(), "cluster-require-full-coverage", "yes");
+  await configure([replica], "cluster-replica-no-failover", "no");
+  return async (signal) => {
+    try {
+      for (const member of listRunning()) {
+        const isDone = async () => signal.aborted || !listRunning().includes(member) || isOwner(replica, member);
+        await until(`The cluster has not elected ${replica.name}`, isDone, AGREE_TIMEOUT_MS + 2 * nodeTimeoutMs);
+      }
+    } finally {
+      for (const name of [
+        "cluster-node-timeout",
+        "cluster-require-full-coverage",
+        "cluster-replica-no-failover",
+      ] as const)
+        await configure(listRunning(), name);
+    }
+  };
+}
+
+/** A node that is still marked as failed would be replaced as soon as elections are allowed. */
+const seesAllAlive = async ({ admin }: Member): Promise<boolean> =>
+  !/[ ,]fail\b/.test(String(await admin.call("CLUSTER", "NODES")));
+
 /** Whether a node owns slots, according to `observer`. */
 const isOwner = async ({ id }: Member, observer: Member): Promise<boolean> => (await viewOf(observer)).get(id) === true;
 
@@ -170,10 +221,10 @@ const untilServing = (admin: Redis): Promise<void> =>
     async () => readInfoField(String(await admin.call("CLUSTER", "INFO")), "cluster_state") === "ok",
   );
 
-async function until(failure: string, holds: () => Promise<boolean>): Promise<void> {
-  const deadline = performance.now() + AGREE_TIMEOUT_MS;
+async function until(failure: string, holds: () => Promise<boolean>, limitMs = AGREE_TIMEOUT_MS): Promise<void> {
+  const deadline = performance.now() + limitMs;
   while (!(await holds())) {
-    if (performance.now() > deadline) throw new Error(`${failure} after ${AGREE_TIMEOUT_MS / 1000} s`);
+    if (performance.now() > deadline) throw new Error(`${failure} after ${limitMs / 1000} s`);
     await sleep(20);
   }
 }

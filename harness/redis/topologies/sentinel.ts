@@ -5,6 +5,7 @@ import { arrangeReplication, type RedisNodeHandle, waitForReplicaSync } from "..
 import { type RedisServer, startRedisServer } from "../server.ts";
 import { roleOf } from "../server-info.ts";
 import {
+  DEFAULT_DETECTION_MS,
   type Failover,
   firstUnplannedExit,
   type RunningTopology,
@@ -25,8 +26,8 @@ const AGREE_TIMEOUT_MS = 30_000;
  * Short Sentinel timeouts, so that a failover takes seconds. A server counts as down after 1 s, and a failed attempt is
  * retried after 6 s.
  */
-export const SETTINGS = {
-  "down-after-milliseconds": "1000",
+const SETTINGS = {
+  "down-after-milliseconds": String(DEFAULT_DETECTION_MS),
   "failover-timeout": "3000",
   "parallel-syncs": "2",
 } as const;
@@ -69,6 +70,11 @@ function running(nodes: readonly RedisNodeHandle[], sentinels: readonly Sentinel
       primaryName: sentinels[0]?.primaryName ?? PRIMARY_NAME,
       sentinels,
       primary: () => primaryIndex(nodes, sentinels),
+      async setDetectionTime(ms) {
+        // A sentinel that another fault has paused must not hold up the failover.
+        for (const { server, primaryName } of sentinels.filter(({ server }) => server.alive && !server.isPaused))
+          await server.admin.call("SENTINEL", "SET", primaryName, "down-after-milliseconds", ms);
+      },
       onFailover: (listener) => watchFailovers(nodes, sentinels, listener),
     },
     async reset() {

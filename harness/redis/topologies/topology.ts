@@ -16,6 +16,9 @@ export interface TopologyContext
   password?: string | undefined;
 }
 
+/** How long a primary must be silent before Sentinel or Cluster takes it for dead, unless a fault says otherwise. */
+export const DEFAULT_DETECTION_MS = 1_000;
+
 /** The sentinels that monitor a topology's primary. */
 export interface SentinelGroup {
   /** The name of the primary in the sentinels' configuration. */
@@ -24,6 +27,8 @@ export interface SentinelGroup {
   sentinels: readonly { name: string; host: string; port: number; server: RedisServer }[];
   /** Index in `nodes` of the primary that the sentinels agree on. */
   primary(): Promise<number>;
+  /** Sets how long the primary must be silent before a sentinel takes it for dead. */
+  setDetectionTime(ms: number): Promise<void>;
   /** Calls the listener when the first sentinel announces a failover. Resolves with a function that unsubscribes. */
   onFailover(listener: (failover: Failover) => void): Promise<() => void>;
 }
@@ -45,6 +50,11 @@ export interface ClusterGroup {
   partnerOf(name: string): RedisNodeHandle;
   /** Makes this replica the primary of its shard. Resolves when all living nodes redirect clients to it. */
   promote(name: string): Promise<void>;
+  /**
+   * Lets the nodes elect this replica once its primary has been silent for `nodeTimeoutMs`. The returned function waits
+   * until they have, and turns automatic failover off again.
+   */
+  allowElection(name: string, nodeTimeoutMs: number): Promise<(signal: AbortSignal) => Promise<void>>;
 }
 
 export interface RunningTopology {

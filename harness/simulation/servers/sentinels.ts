@@ -1,7 +1,7 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import { MapReply, NULL_ARRAY, type Reply } from "../../redis/resp.ts";
-import { PRIMARY_NAME, QUORUM, SETTINGS } from "../../redis/topologies/sentinel.ts";
-import type { Failover, SentinelGroup } from "../../redis/topologies/topology.ts";
+import { PRIMARY_NAME, QUORUM } from "../../redis/topologies/sentinel.ts";
+import { DEFAULT_DETECTION_MS, type Failover, type SentinelGroup } from "../../redis/topologies/topology.ts";
 import { NotSimulatedError } from "../redis/commands/server.ts";
 import { connectServers, ReplicatingNode } from "./replication.ts";
 import { ownedServer, type SimulatedServer } from "./servers.ts";
@@ -23,6 +23,7 @@ interface Configuration {
 interface Group {
   nodes: readonly ReplicatingNode[];
   sentinels: Sentinel[];
+  downAfterMs: number;
   /**
    * Each server's latest view of which node is the primary. Data nodes relay this view too, because real sentinels
    * exchange it over the data nodes' pub/sub channels.
@@ -34,7 +35,6 @@ interface Group {
 const HOST = "127.0.0.1";
 const PING_EVERY_MS = 500;
 const RECONNECT_MS = 100;
-const DOWN_AFTER_MS = PING_EVERY_MS + Number(SETTINGS["down-after-milliseconds"]);
 /** Real sentinels watch a former primary for this time before they make it a replica. */
 const DEMOTE_AFTER_MS = 8_000;
 
@@ -47,6 +47,7 @@ export function startSentinels(members: readonly MonitoredServer[], nodes: reado
   const group: Group = {
     nodes,
     sentinels: [],
+    downAfterMs: DEFAULT_DETECTION_MS,
     known: new Map(),
     onPromotion(primary, former) {
       newest = primary;
@@ -65,6 +66,9 @@ export function startSentinels(members: readonly MonitoredServer[], nodes: reado
       server: ownedServer(server),
     })),
     primary: async () => nodes.indexOf(newest),
+    async setDetectionTime(ms) {
+      group.downAfterMs = ms;
+    },
     async onFailover(listener) {
       listeners.add(listener);
       return () => listeners.delete(listener);
@@ -100,7 +104,7 @@ class Sentinel implements MonitoredServer {
   }
 
   private isDown(member: MonitoredServer): boolean {
-    return performance.now() - this.answers.get(member)!.lastMs > DOWN_AFTER_MS;
+    return performance.now() - this.answers.get(member)!.lastMs > PING_EVERY_MS + this.group.downAfterMs;
   }
 
   private async watch(member: MonitoredServer): Promise<void> {
