@@ -1,7 +1,7 @@
 import assert from "node:assert";
 import { z } from "zod";
 import { defineScenario } from "../../contracts/app-scenario.ts";
-import { COMMAND_FAULTS, describeRenamedFault, RENAMED_FAULTS } from "../../contracts/search-faults.ts";
+import { COMMAND_FAULTS, describeRenamedFault } from "../../contracts/search-faults.ts";
 import { defineSimulation, type Sim, type SimulationDefinition } from "../../contracts/simulation.ts";
 import { HarnessError, messageOf, UsageError } from "../../core/errors.ts";
 import { postgresSetupSchema } from "../../postgres/setup.ts";
@@ -108,11 +108,11 @@ export async function loadDefinition(
  * Validates the options of `defineSimulation`.
  * @throws UsageError if they are invalid
  */
-export function optionsOf({ simulate, ...options }: SimulationDefinition, { file }: SimulationRef): CheckedOptions {
-  // Before 0.12, `harness init --from-app` wrote the faults' former names. Those files must keep working.
-  const mayBeGenerated = Array.isArray(options.faults) && String(simulate).includes("simulateApp");
-  const faults = mayBeGenerated ? [options.faults].flat().map((name) => RENAMED_FAULTS.get(name) ?? name) : undefined;
-  const parsed = optionsSchema.safeParse(faults ? { ...options, faults } : options);
+export function checkOptions(
+  { simulate: _, ...options }: SimulationDefinition,
+  { file }: SimulationRef,
+): CheckedOptions {
+  const parsed = optionsSchema.safeParse(options);
   if (parsed.success) return parsed.data;
   const renamed = [options.faults].flat().flatMap((name) => describeRenamedFault(name) ?? []);
   if (renamed.length > 0) throw new UsageError(`${file}: ${renamed.join(", and ")}.`, { code: "BAD_SIMULATION" });

@@ -8,7 +8,7 @@ import { CallSiteTracker } from "../../traffic/places/calls.ts";
 import { debuggee, stopAt } from "../node/debugger.ts";
 import { Cluster } from "../postgres/cluster.ts";
 import { neededAddons } from "../scene/addons.ts";
-import { type CheckedOptions, loadDefinition, optionsOf, type SimulationRef } from "../scene/definition.ts";
+import { type CheckedOptions, checkOptions, loadDefinition, type SimulationRef } from "../scene/definition.ts";
 import { filesLoaded } from "../scene/loader.ts";
 import { runSimulationFunction } from "../scene/sim.ts";
 import { EPOCH_MS } from "../time/virtual-time.ts";
@@ -140,7 +140,7 @@ async function attempt(
     replicas?.addReplicas(stage);
     const definition = await loadDefinition(simulation, scene, stage.host);
     isLoaded = true;
-    const given = optionsOf(definition, simulation);
+    const given = checkOptions(definition, simulation);
     if (given.postgres && !setup.cluster) return scene.fail(needsPostgres());
     const { redis, start } = given;
     // Restart the run with the declared Redis layout and start time, because the file may already have connected or
