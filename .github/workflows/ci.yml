@@ -13,7 +13,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        part: [quick, gate 1/3, gate 2/3, gate 3/3, commands]
+        part: [quick, gate 1/2, gate 2/2, platforms]
     steps:
       - uses: actions/checkout@v7
       - uses: actions/setup-node@v7
@@ -23,7 +23,7 @@ jobs:
           cache-dependency-path: "**/package-lock.json"
       # The newest Redis and PostgreSQL come from conda-forge.
       - uses: mamba-org/setup-micromamba@v3
-        if: matrix.part == 'commands'
+        if: matrix.part == 'platforms'
       # The tests of the private network need user namespaces.
       - run: sudo sysctl -w kernel.apparmor_restrict_unprivileged_userns=0
       - run: .ci/run ${{ matrix.part }}

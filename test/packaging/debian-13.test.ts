@@ -1,7 +1,7 @@
 // @module-tag long
 // @module-tag build
 
-// The README's commands on Debian 13, which the image node:26 is built on. `.ci/run` runs the short form.
+// The README's commands on Debian 13, which the image node:26 is built on. `.ci/run platforms` runs the short form.
 import { mkdtempSync } from "node:fs";
 import { execa, execaSync } from "execa";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
