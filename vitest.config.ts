@@ -41,7 +41,7 @@ export default defineConfig(({ mode }) => {
             include: files.filter(isIsolated),
             // On a busy machine, `harness lock` waits for up to two minutes for its search.
             testTimeout: 300_000,
-            globalSetup: ["test/redis-once.ts", "test/support/build-once.ts"],
+            globalSetup: ["test/redis-once.ts", "test/support/build-once.ts", "test/support/compile-cache.ts"],
           },
         },
       ],

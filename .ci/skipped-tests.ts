@@ -6,7 +6,7 @@ import type { Reporter, TestModule } from "vitest/node";
  * Tests that do not apply to one release, queue or lock, on any machine. Each pattern matches `file > suite > test`.
  */
 const NOT_APPLICABLE = [
-  /^test\/compatibility\/(stored|plans)\.test\.ts /,
+  /^test\/compatibility\/(stored|plans|earlier-releases)\.test\.ts /,
   /bullmq-manual.* > a job that stalls too often/,
   /broken-.* > (keys are apart|a release with a token of somebody else|a release that comes too late|the lease ends at its TTL)/,
   // The quick tier runs with one loopback address, so other-machine.ts runs this test separately.

@@ -1,4 +1,4 @@
-// @module-tag gate
+// @module-tag long
 // @module-tag build
 
 // Files, delayed jobs, GET requests and webhooks are effects. test/app/unseen-effects-rare-cases.test.ts has

@@ -1,4 +1,4 @@
-// @module-tag gate
+// @module-tag long
 // @module-tag build
 
 // readme-rows.test.ts runs the whole worker test on the example. test/app/worker-test-defects.test.ts

@@ -39,16 +39,16 @@ describe("CLI basics", () => {
   });
 
   test("'lock --help' and 'help lock' print the same help", async () => {
-    const { stdout } = await harness(["lock", "--help"]);
+    const { stdout } = await inSharedProcess("lock", "--help");
     expect(stdout).toContain("--assert LIMIT");
-    expect((await harness(["help", "lock"])).stdout).toBe(stdout);
+    expect((await inSharedProcess("help", "lock")).stdout).toBe(stdout);
   });
 
   test("'app --help' lists twelve options, and --help-all lists the rest", async () => {
-    const short = (await harness(["app", "--help"])).stdout;
+    const short = (await inSharedProcess("app", "--help")).stdout;
     expect(short.match(/^ {2}--/gm)).toHaveLength(12);
     expect(short).toContain("harness app --help-all");
-    expect((await harness(["app", "--help-all"])).stdout).toContain("--sentinel-name");
+    expect((await inSharedProcess("app", "--help-all")).stdout).toContain("--sentinel-name");
   });
 });
 
@@ -263,18 +263,18 @@ describe("harness lock --dry-run", () => {
 
   test("reads faults from a YAML file, and reports errors by line and column", async () => {
     writeFileSync(join(folder, "plan.yaml"), "faults:\n  - name: redis-pause\n    at: 1s\n    for: 2s\n");
-    expect((await harness(["lock", "--faults", "plan.yaml", "--dry-run"])).stdout).toContain(
+    expect((await inSharedProcess("lock", "--faults", "plan.yaml", "--dry-run")).stdout).toContain(
       "redis-pause(at=1s, for=2s, target=node:1)",
     );
     writeFileSync(join(folder, "plan.yaml"), "faults:\n  - name: redis-pause\n    at: 1\n");
-    expect((await harness(["lock", "--faults", "plan.yaml", "--dry-run"])).stderr).toContain(
+    expect((await inSharedProcess("lock", "--faults", "plan.yaml", "--dry-run")).stderr).toContain(
       'plan.yaml:3:9: "1" has no unit',
     );
   });
 
   test("reads --job-time recorded(FILE) from that file", async () => {
     writeFileSync(join(folder, "times.txt"), "12ms\n1.5s\n");
-    const { stdout } = await harness([...dryRun, "--json", "--job-time", "recorded(times.txt)"]);
+    const { stdout } = await inSharedProcess(...dryRun, "--json", "--job-time", "recorded(times.txt)");
     expect(JSON.parse(stdout).job.time).toEqual({ kind: "recorded", valuesMs: [12, 1500] });
   });
 });
@@ -323,7 +323,7 @@ describe("configuration", () => {
 
   test("an unknown key is rejected with the closest valid key", async () => {
     writeFileSync(join(folder, "harness.config.json"), '{ "lock": { "wrokers": 4 } }');
-    const { stderr, exitCode } = await harness(["lock", "--dry-run"]);
+    const { stderr, exitCode } = await inSharedProcess("lock", "--dry-run");
     expect(stderr).toContain('harness.config.json: there is no option "lock.wrokers". Did you mean "workers"?');
     expect(exitCode).toBe(64);
   });
@@ -333,7 +333,7 @@ describe("configuration", () => {
     ["lock --sweep rate", { faults: ["none"], duration: "3s" }],
     ["lock --queue bullmq --visibility 5s", { ack: "after", claimInterval: "500ms" }],
   ])("%s --print-config shows the defaults of that mode", async (line, expected) => {
-    const { values } = JSON.parse((await harness([...line.split(" "), "--print-config", "--json"])).stdout);
+    const { values } = JSON.parse((await inSharedProcess(...line.split(" "), "--print-config", "--json")).stdout);
     for (const [key, value] of Object.entries(expected)) expect(values[key].value).toEqual(value);
   });
 

@@ -1,4 +1,4 @@
-// @module-tag gate
+// @module-tag long
 // @module-tag build
 
 // Each file that a user names is refused by its size, before anything reads it. The files are sparse, so they use no

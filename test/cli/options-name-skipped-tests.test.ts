@@ -13,6 +13,7 @@ import { flagName, optionSourceFromFlags, resolveOptions } from "../../harness/c
 import { DEFAULT_FAULTS } from "../../harness/jobs/situations.ts";
 import { listOptionSamples } from "../support/option-samples.ts";
 import { folderForTest, runLock, startHarness } from "../support/run-harness.ts";
+import { shareCommand } from "../support/shared-command.ts";
 
 const entriesOf = (sample) => Object.entries({ seed: "1", ...sample }).filter(([, value]) => value !== "");
 const optionsOf = (table, sample) =>
@@ -113,6 +114,7 @@ describe("harness app", () => {
 });
 
 describe("harness converge", () => {
+  const command = shareCommand();
   const USUAL = { crdt: "document", schedules: "30" };
   const plan = async (sample) =>
     (await makeConvergeRequest(optionsOf(convergeOptionTable, { ...USUAL, ...sample }), contextIn(folderForTest())))
@@ -124,7 +126,7 @@ describe("harness converge", () => {
         ? `--${value === "true" ? "" : "no-"}${flagName(key)}`
         : `--${flagName(key)}=${value}`,
     );
-    return JSON.parse((await startHarness(["converge", "--json", ...flags], folderForTest())).stdout);
+    return JSON.parse((await command.run("converge", "--json", ...flags)).stdout);
   }
   let usual: ReturnType<typeof run> | undefined;
 

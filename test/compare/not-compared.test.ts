@@ -4,22 +4,20 @@
 import { copyFileSync, globSync, realpathSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "vitest";
-import { folderForTest, startHarness } from "../support/run-harness.ts";
+import { shareCommand } from "../support/shared-command.ts";
 
-function makeProject() {
-  const cwd = folderForTest();
-  const converge = (...more: string[]) =>
-    startHarness(["converge", "--crdt", "or-set", "--threads", "1", "--seed", "1", ...more], cwd);
-  const compare = async (...words: string[]) => {
-    const { exitCode, stdout, stderr } = await startHarness(["compare", ...words, "--out", "harness-results"], cwd);
-    return [exitCode, (stdout + stderr).replace(/\s+/g, " ")];
-  };
-  const keepAs = (name: string) => copyFileSync(join(cwd, "harness-results/latest/report.html"), join(cwd, name));
-  return { cwd, converge, compare, keepAs };
+const { folder: cwd, run } = shareCommand();
+
+const converge = (...more: string[]) => run("converge", "--crdt", "or-set", "--threads", "1", "--seed", "1", ...more);
+
+async function compare(...words: string[]) {
+  const { exitCode, stdout, stderr } = await run("compare", ...words, "--out", "harness-results");
+  return [exitCode, (stdout + stderr).replace(/\s+/g, " ")];
 }
 
+const keepAs = (name: string) => copyFileSync(join(cwd, "harness-results/latest/report.html"), join(cwd, name));
+
 test("compare refuses the same run twice, and a latest run that is not the head's", async () => {
-  const { cwd, converge, compare, keepAs } = makeProject();
   await converge("--schedules", "200");
   keepAs("base.html");
   expect(await compare("base.html")).toEqual([64, expect.stringContaining("are the same run")]);
@@ -39,7 +37,6 @@ test("compare refuses the same run twice, and a latest run that is not the head'
 });
 
 test("a head with a fraction of the base's search passes only with --force", async () => {
-  const { converge, compare } = makeProject();
   await converge("--schedules", "1000", "--out", "base");
   await converge("--schedules", "200", "--out", "head");
   expect(await compare("base", "head", "--allow-inconclusive")).toEqual([2, expect.stringContaining("1,000 200")]);
@@ -48,9 +45,8 @@ test("a head with a fraction of the base's search passes only with --force", asy
 });
 
 test("a trend over a whole results folder counts each run once, and names the run in which a finding began", async () => {
-  const { cwd, compare } = makeProject();
   for (const [seed, crdt] of ["document", "document", "row-lww"].entries())
-    await startHarness(["converge", "--crdt", crdt, "--schedules", "30", "--threads", "1", "--seed", `${seed}`], cwd);
+    await run("converge", "--crdt", crdt, "--schedules", "30", "--threads", "1", "--seed", `${seed}`);
   // The second time, the folder also contains the first comparison.
   for (let time = 0; time < 2; time++) {
     const pages = globSync("harness-results/*", { cwd }).map((folder) => `${folder}/report.html`);

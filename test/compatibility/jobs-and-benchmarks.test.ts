@@ -1,4 +1,4 @@
-// @module-tag gate
+// @module-tag long
 // @module-tag build
 
 import { readFileSync, rmSync } from "node:fs";
@@ -18,7 +18,7 @@ import {
 import { copyAsOtherRun } from "./use-project.ts";
 
 const projects = await Promise.all(
-  [REDELIVERY, CRASH_STEPS, LOCK_BENCHMARKS, WORKER_TEST].map((folder) => unpackThoseWith(folder, () => true)),
+  [REDELIVERY, CRASH_STEPS, LOCK_BENCHMARKS, WORKER_TEST].map((folder) => unpackThoseWith(folder)),
 );
 const [withRedelivery, withCrashSteps, withBenchmarks, withWorkerTest] = projects;
 afterAll(() => {

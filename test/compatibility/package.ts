@@ -70,13 +70,11 @@ export const releases = readdirSync(RELEASES).flatMap((name) =>
 );
 
 /**
- * The gate opens the files of every release. Running their programs takes minutes, so the gate does that only for the
- * oldest release and for two that together have every kind of file. test/compatibility/released-programs.test.ts
- * runs those of the other releases.
+ * The gate opens the results of every release, but runs only the latest one's commands and programs.
+ * earlier-releases.test.ts runs the same tests on the others.
  */
-const GATE_RELEASES = ["acc76cc", "763a7a41", LATEST_RELEASE];
-export const isLongTier = process.env.HOLDFAST_TEST_TIER === "long";
-export const runsProgramsOf = (release: string): boolean => isLongTier !== GATE_RELEASES.includes(release);
+const testsEarlierReleases = process.env.HOLDFAST_TEST_RELEASES === "earlier";
+export const isTestedHere = (release: string): boolean => testsEarlierReleases !== (release === LATEST_RELEASE);
 
 /**
  * Creates a temporary project with a release's stored files and the current package installed. The caller must remove
@@ -120,11 +118,8 @@ export function openCommand(root: string, cwd: string, env = {}) {
   };
 }
 
-/**
- * The long tier has hundreds of short replays, where a sandbox for each would take most of the time. The gate uses the
- * default.
- */
-export const variables = isLongTier ? { HARNESS_SANDBOX: "false" } : {};
+/** The earlier releases have hundreds of short replays, where a sandbox for each would take most of the time. */
+export const variablesFor = (release: string) => (release === LATEST_RELEASE ? {} : { HARNESS_SANDBOX: "false" });
 
 /**
  * Runs a project's test files with vitest. For each file, returns every test's failure message, or undefined for a test
@@ -160,7 +155,7 @@ export const differingRows = (message: string): string | undefined =>
 /** Unpacks each wanted release whose archive contains `folder`. The caller must remove the projects. */
 export async function unpackThoseWith(
   folder: string,
-  isWanted = runsProgramsOf,
+  isWanted = (_release: string) => true,
 ): Promise<{ release: string; cwd: string }[]> {
   const projects = [];
   for (const release of releases.filter(isWanted)) {

@@ -1,18 +1,18 @@
-// @module-tag gate
+// @module-tag long
 // @module-tag build
 
 import { readdirSync, readFileSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import { afterAll, describe, expect, test } from "vitest";
-import { failuresOfTests, openCommand, REPLICAS, thisPackage, unpackThoseWith, variables } from "./package.ts";
+import { failuresOfTests, openCommand, REPLICAS, thisPackage, unpackThoseWith, variablesFor } from "./package.ts";
 
 const projects = await unpackThoseWith(REPLICAS);
 afterAll(() => {
   for (const { cwd } of projects) rmSync(cwd, { recursive: true, force: true });
 });
 
-describe.each(projects)("defineReplicas results stored by release $release", ({ cwd }) => {
-  const command = openCommand(thisPackage, cwd, variables);
+describe.each(projects)("defineReplicas results stored by release $release", ({ release, cwd }) => {
+  const command = openCommand(thisPackage, cwd, variablesFor(release));
   afterAll(() => command.close());
   const names = readdirSync(join(cwd, REPLICAS));
   const storedOf = (name: string) =>
@@ -33,7 +33,7 @@ describe.each(projects)("defineReplicas results stored by release $release", ({ 
 
   test("the generated regression tests still fail with their original findings", async () => {
     const fileOf = (name: string) => `replicas-${name}.test.ts`;
-    const failures = await failuresOfTests(cwd, names.map(fileOf), variables);
+    const failures = await failuresOfTests(cwd, names.map(fileOf), variablesFor(release));
     for (const file of names.map(fileOf)) {
       // Each generated test is preceded by a comment that states its finding's expected result.
       const expected = [...readFileSync(join(cwd, file), "utf8").matchAll(/^\/\/ expected: (.*)/gm)];

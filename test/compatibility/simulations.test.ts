@@ -1,4 +1,4 @@
-// @module-tag gate
+// @module-tag long
 // @module-tag build
 
 import { cpSync, readdirSync, readFileSync, rmSync } from "node:fs";
@@ -13,7 +13,7 @@ import {
   SIMULATED,
   thisPackage,
   unpackThoseWith,
-  variables,
+  variablesFor,
 } from "./package.ts";
 
 /**
@@ -29,8 +29,8 @@ afterAll(() => {
   for (const { cwd } of projects) rmSync(cwd, { recursive: true, force: true });
 });
 
-describe.each(projects)("simulation counterexamples stored by release $release", ({ cwd }) => {
-  const command = openCommand(thisPackage, cwd, variables);
+describe.each(projects)("simulation counterexamples stored by release $release", ({ release, cwd }) => {
+  const command = openCommand(thisPackage, cwd, variablesFor(release));
   afterAll(() => command.close());
   const names = readdirSync(join(cwd, SIMULATED));
   const runs = names.map((name) => {
@@ -66,7 +66,7 @@ describe.each(projects)("simulation counterexamples stored by release $release",
       cpSync(join(folder, emitted), join(cwd, file));
       return file;
     });
-    const failures = await failuresOfTests(cwd, files, variables);
+    const failures = await failuresOfTests(cwd, files, variablesFor(release));
     for (const [index, { name, message }] of kinds.entries()) {
       // Long messages are line-wrapped, so whitespace is normalised before the comparison.
       const unwrapped = failures[files[index]].map((failure) => failure?.replaceAll(/\s+/g, " "));

@@ -1,13 +1,13 @@
-import { existsSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { existsSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { afterAll, expect } from "vitest";
-import { openCommand, thisPackage, variables } from "./package.ts";
+import { openCommand, thisPackage, variablesFor } from "./package.ts";
 
 /**
  * Gives the tests of a `describe` block the command and the files of an unpacked release, and removes them afterwards.
  */
-export function useProject(cwd: string) {
-  const command = openCommand(thisPackage, cwd, variables);
+export function useProject(release: string, cwd: string) {
+  const command = openCommand(thisPackage, cwd, variablesFor(release));
   afterAll(async () => {
     await command.close();
     rmSync(cwd, { recursive: true, force: true });
@@ -16,6 +16,7 @@ export function useProject(cwd: string) {
   const text = (path: string) => readFileSync(join(cwd, path), "utf8");
   const json = (path: string) => JSON.parse(text(path));
   const stored = (...paths: string[]) => paths.filter((path) => existsSync(join(cwd, path)));
+  const apps = () => readdirSync(cwd).filter((name) => /^app(-|$)/.test(name));
 
   /**
    * Runs a command and accepts any verdict, because verdicts may be corrected. Usage errors and crashes fail the test.
@@ -26,7 +27,7 @@ export function useProject(cwd: string) {
     return ended;
   }
   const resultOf = async (...args: string[]) => JSON.parse((await harness(...args, "--json")).stdout);
-  return { text, json, stored, harness, resultOf };
+  return { text, json, stored, apps, harness, resultOf };
 }
 
 /** Copies a stored result under another id, because a run cannot be compared with itself. Returns the copy's path. */

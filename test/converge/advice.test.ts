@@ -1,4 +1,4 @@
-// @module-tag gate
+// @module-tag long
 // @module-tag build
 
 // Each mistake must be one defect with the right title and advice, and the program that follows the advice must pass.

@@ -1,4 +1,4 @@
-// @module-tag gate
+// @module-tag long
 // @module-tag build
 
 // A difference between a simulated device and a browser must neither fail a correct application nor hide a bug.

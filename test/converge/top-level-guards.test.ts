@@ -1,4 +1,4 @@
-// @module-tag gate
+// @module-tag long
 // @module-tag build
 
 // Checks that a module's top-level code cannot reach this test's own listener and file, however the module is loaded.

@@ -4,9 +4,7 @@ import { describe, test, vi } from "vitest";
 import { missingFrom, readPage } from "./page.ts";
 import { readersFolder, removeFolder, runPage } from "./run-page.ts";
 
-/**
- * The pages whose commands are tested before every change. The other pages take many minutes, so they are long tests.
- */
+/** The pages that a new user reads first. They have their own test file, which takes a fraction of the time. */
 export const FIRST_PAGES = ["README.md", "docs/tutorial.md"];
 
 /**

@@ -1,4 +1,4 @@
-// @module-tag gate
+// @module-tag long
 // @module-tag build
 
 // Checks that in-process test clients, such as supertest, are redirected to the service that Holdfast started, under

@@ -1,4 +1,4 @@
-// @module-tag gate
+// @module-tag long
 // @module-tag build
 
 // What the sandbox lets through when the user names it, and what it says about the rest.

@@ -1,4 +1,4 @@
-// @module-tag gate
+// @module-tag long
 // @module-tag build
 
 // Wherever the machine has a mount, the results and the allowed writes survive a run, and nothing else does.
