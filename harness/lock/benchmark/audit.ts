@@ -1,15 +1,16 @@
 // Checks that a lock really locked during a benchmark. A command trace would distort the timings, so the audit uses
-// Redis's counters: under load, each grant must cause as many writes as a single call does, and must leave no more keys
-// behind.
+// Redis's counters: under load, each grant must cause as many writes as a single call does.
 import { sleepUnlessAborted } from "../../core/waiting.ts";
 import type { RedisNodeHandle } from "../../redis/node-handle.ts";
+import { readInfoField } from "../../redis/server-info.ts";
 import type { BenchmarkAudit } from "../../results/lock-schema.ts";
-import { LOCK_NAME_ID } from "../plan/lock-name.ts";
 import type { LockCallCounts } from "./count-calls.ts";
 
 export interface KeyspaceCounts {
   writes: number;
-  keys: number;
+  /** Calls of commands such as DEL, even if they found nothing to remove. */
+  removals: number;
+  expiredKeys: number;
 }
 
 interface AuditedSystem {
@@ -39,7 +40,7 @@ const UNCHANGED_READINGS = 20;
 const READ_EVERY_MS = 100;
 
 /**
- * Measures the Redis writes and keys of isolated lock calls. The returned function compares the calls under load with
+ * Measures the Redis writes of isolated lock calls. The returned function compares the calls under load with
  * that baseline.
  */
 export async function startKeyspaceAudit(system: AuditedSystem): Promise<FinishKeyspaceAudit> {
@@ -47,7 +48,7 @@ export async function startKeyspaceAudit(system: AuditedSystem): Promise<FinishK
     ...(await system.countCalls()),
     ...(await system.readKeyspace()),
   });
-  const perGrant: KeyspaceCounts[] = [];
+  const perGrant: Omit<KeyspaceCounts, "expiredKeys">[] = [];
   let start = await read();
   for (let run = 0; run < CONTROL_RUNS; run += 1) {
     await system.sendSingleCalls();
@@ -55,54 +56,50 @@ export async function startKeyspaceAudit(system: AuditedSystem): Promise<FinishK
     start = await read();
     const grants = start.releases - before.releases;
     if (grants === 0) return async () => undefined;
-    perGrant.push({ writes: (start.writes - before.writes) / grants, keys: (start.keys - before.keys) / grants });
+    perGrant.push({
+      writes: (start.writes - before.writes) / grants,
+      removals: (start.removals - before.removals) / grants,
+    });
   }
   const writesPerGrant = Math.floor(Math.min(...perGrant.map(({ writes }) => writes)));
-  const keysPerGrant = Math.ceil(Math.max(0, ...perGrant.slice(1).map(({ keys }) => keys)));
+  const removalsPerGrant = Math.floor(Math.min(...perGrant.map(({ removals }) => removals)));
 
   async function compare(): Promise<BenchmarkAudit> {
-    const { releases, writes, keys } = await read();
+    const { releases, writes, removals, expiredKeys } = await read();
     const grants = releases - start.releases;
-    // Count the acquires without a release. Failed or in-flight calls may still have keys in Redis, which must not
-    // count as leaked.
-    const unreleased = (await system.countCalls()).acquires - releases;
-    const explainedKeys = start.keys + grants * keysPerGrant + unreleased * writesPerGrant;
-    return {
-      grants,
-      writesPerGrant,
-      missingWrites: Math.max(0, grants * writesPerGrant - (writes - start.writes)),
-      leftoverKeys: Math.max(0, keys - explainedKeys),
-    };
+    const shortfall = Math.max(0, grants * writesPerGrant - (writes - start.writes));
+    const unsentRemovals = Math.min(shortfall, Math.max(0, grants * removalsPerGrant - (removals - start.removals)));
+    // A DEL is no write if its key has just expired. An expiry does not excuse a DEL that was never sent.
+    const missingWrites = Math.max(unsentRemovals, shortfall - (expiredKeys - start.expiredKeys));
+    // If only removals are missing, the keys were written, and stay.
+    return { grants, writesPerGrant, missingWrites, leftoverKeys: shortfall === unsentRemovals ? shortfall : 0 };
   }
 
   return async () => {
     let audit = await compare();
-    for (let unchanged = 0; unchanged < UNCHANGED_READINGS && isMismatch(audit); unchanged += 1) {
+    for (let unchanged = 0; unchanged < UNCHANGED_READINGS && audit.missingWrites > 0; unchanged += 1) {
       await sleepUnlessAborted(READ_EVERY_MS, system.signal);
       const before = audit;
       audit = await compare();
       if (audit.grants > before.grants || audit.missingWrites < before.missingWrites) unchanged = 0;
     }
-    return isMismatch(audit) ? audit : undefined;
+    return audit.missingWrites > 0 ? audit : undefined;
   };
 }
 
-const isMismatch = ({ missingWrites, leftoverKeys }: BenchmarkAudit): boolean => missingWrites + leftoverKeys > 0;
-
-const COUNT_KEYS = 'redis.call("SELECT", ARGV[1]) return #redis.call("KEYS", ARGV[2])';
+const REMOVAL_CALLS = /^cmdstat_(?:del|delex|delifeq|getdel|unlink|hdel|lrem|srem|zrem):calls=(\d+)/gm;
 
 /**
- * Reads the servers' total writes, and counts the keys that are named after a lock. Other keys, such as a counter for
- * each second, block nobody. A lock that hashes its names and skips a release still lacks that write. Snapshots are
- * off, so `rdb_changes_since_last_save` is never reset. Expirations do not count as writes.
+ * Reads the servers' counters, which include the commands of scripts. Snapshots are off, so
+ * `rdb_changes_since_last_save` is never reset.
  */
 export async function readKeyspace(nodes: readonly RedisNodeHandle[]): Promise<KeyspaceCounts> {
-  const counts: KeyspaceCounts = { writes: 0, keys: 0 };
+  const counts: KeyspaceCounts = { writes: 0, removals: 0, expiredKeys: 0 };
   for (const { admin } of nodes) {
-    const info = String(await admin.call("INFO"));
-    counts.writes += Number(/^rdb_changes_since_last_save:(\d+)/m.exec(info)?.[1] ?? 0);
-    for (const [, db = ""] of info.matchAll(/^db(\d+):keys=/gm))
-      counts.keys += Number(await admin.call("EVAL", COUNT_KEYS, "0", db, `*${LOCK_NAME_ID}*`));
+    const info = String(await admin.call("INFO", "ALL"));
+    counts.writes += Number(readInfoField(info, "rdb_changes_since_last_save") ?? 0);
+    counts.expiredKeys += Number(readInfoField(info, "expired_keys") ?? 0);
+    for (const [, calls] of info.matchAll(REMOVAL_CALLS)) counts.removals += Number(calls);
   }
   return counts;
 }

@@ -1,14 +1,8 @@
 /**
- * A part of every lock name that survives escaping and changes of case, and so identifies the keys that are named after
- * a lock.
- */
-export const LOCK_NAME_ID = "1000427";
-
-/**
  * Expands a short key such as `k1` into a realistic lock name: long, with colons, and distinct only at its end. Short
  * names would not expose a lock that truncates names or splits them at a colon.
  */
-export const lockName = (key: string): string => `billing:eu-west:customer:${LOCK_NAME_ID}:invoice:${key}`;
+export const lockName = (key: string): string => `billing:eu-west:customer:1000427:invoice:${key}`;
 
 /**
  * Part of the lock names and queue keys of a companion: a job handler that runs in the workers of another, on the same
