@@ -87,6 +87,13 @@ export function explainSecondHolder(round: LockRound, overlap: OverlappingHolder
       reason: `${formatCommand(by.event)}${sender} had ${how} ${who}'s key`,
     };
   }
+  const stale = findLateRelease(round, hold, by.atNs);
+  if (stale)
+    return {
+      ...plain,
+      beganWith: "ownership: deleted",
+      reason: `${formatCommand(by.event)}, the late release of job ${stale.execution.job} in the same worker, had deleted ${who}'s key`,
+    };
   // A wrapper that does not await its job releases the key as soon as the job has begun, and before any timer could
   // fire.
   const isAtOnce = by.atNs - hold.startNs < SHORTEST_TIMER_NS + round.errorNs;
@@ -94,6 +101,18 @@ export function explainSecondHolder(round: LockRound, overlap: OverlappingHolder
     observation("The lock released the key before the job had finished.", isAtOnce ? AWAIT_ADVICE : undefined);
   const reason = `${who} had deleted its own key with ${formatCommand(by.event)} while its job was running`;
   return sameHolder(round, overlap) ?? { tag: "exclusion: released early", reason, notes, diagnosis };
+}
+
+/** Finds another job of the holder's worker that was releasing the same lock at this time, after its key had gone. */
+function findLateRelease(round: LockRound, { key, execution }: LockHold, atNs: number): LockHold | undefined {
+  return round.holdsNamed(key).find((other) => {
+    const { invoke, end } = other.execution.releases[0] ?? {};
+    const isReleasing = invoke && invoke.atNs <= atNs && atNs <= (end?.atNs ?? atNs) + round.errorNs;
+    const hasDeletedOwnKey = round.decidingKeyOf(other)?.end?.by?.worker === execution.worker;
+    return (
+      other.execution !== execution && other.execution.worker === execution.worker && isReleasing && !hasDeletedOwnKey
+    );
+  });
 }
 
 /** Explains an overlap by two workers using different Redis keys for the same lock. */

@@ -223,7 +223,7 @@ test("a simulated process holds its lock until the exact time of its crash", () 
   expect(classes(history(false))).toEqual([]);
 });
 
-test("two simultaneous lock holders are diagnosed as an early release if one job deleted the key of another job in the same worker", () => {
+test("a late release that deletes the key of another job in the same worker is no early release", () => {
   const findings = found([
     ...execution({ worker: 1, job: "j1", acquire: [0, 10, { token: "t1" }], release: [1500, 1510] }),
     ...execution({ worker: 1, job: "j2", acquire: [1300, 1310, { token: "t2" }], release: [1900, 1910] }),
@@ -233,8 +233,9 @@ test("two simultaneous lock holders are diagnosed as an early release if one job
     command(1505, "DEL k1", { by: "lua", scriptArgs: ["t2"] }),
     command(1605, "SET k1 t3 NX PX 1000"),
   ]);
-  const finding = findings.find((one) => one.class === "released early");
-  expect(finding?.message).toContain("worker 1 had deleted its own key with DEL k1 in a script");
+  expect(findings.filter((one) => one.class !== "expired hold")).toMatchObject([
+    { class: "broken promise", message: expect.stringContaining("the late release of job j1 in the same worker") },
+  ]);
 });
 
 describe("an overlap after an expired lease", () => {
