@@ -1,8 +1,20 @@
 import { ORACLES } from "../../harness/converge/oracles/registry.ts";
 import { propertyOfOracle } from "../../harness/converge/properties.ts";
+import type { LockPropertyChecker } from "../../harness/lock/checks/checker.ts";
+import { progressChecker } from "../../harness/lock/checks/progress.ts";
 import { lockCheckers } from "../../harness/lock/checks/registry.ts";
+import { NO_LEAK } from "../../harness/lock/leaks/terms.ts";
+import { LEAK_CLASSES, WAITER_CLASSES } from "../../harness/results/leak-classes.ts";
 import { propertyDisplayName } from "../../reports/summary/properties.ts";
 import { definitions, page, sentence } from "./markdown.ts";
+
+const LOCK_PROPERTIES: readonly Pick<LockPropertyChecker, "property" | "classes">[] = [
+  ...lockCheckers.map(({ property, classes }) => ({
+    property,
+    classes: property === progressChecker.property ? { ...classes, ...WAITER_CLASSES } : classes,
+  })),
+  { property: NO_LEAK, classes: LEAK_CLASSES },
+];
 
 export function checksPage(): string {
   return page(
@@ -11,7 +23,7 @@ export function checksPage(): string {
     [
       "## Locks",
       "Findings are grouped by [property](verdicts.md#properties).",
-      ...lockCheckers.flatMap(({ property, classes }) => [
+      ...LOCK_PROPERTIES.flatMap(({ property, classes }) => [
         `### ${property}`,
         definitions(
           Object.entries(classes).map(([tag, { title, suspicion }]) => [

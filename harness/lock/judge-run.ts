@@ -18,6 +18,7 @@ import { checkRegistry, sortBySeverity } from "./checks/registry.ts";
 import { crossSlotWarnings } from "./cluster-warnings.ts";
 import { judgeLock, type LockCheckResults, listNotGuaranteed } from "./judge.ts";
 import { judgeFailureTrials, listUntestedFailureCases, roundsOfPlan } from "./judge-trials.ts";
+import { judgeLongUse } from "./leaks/judge.ts";
 import { jobHandlerKindOf } from "./plan/plain-handler.ts";
 import { buildLockAdvice } from "./result/advice.ts";
 import { computeLockOrBaselineMetrics } from "./result/arm-figures.ts";
@@ -59,17 +60,19 @@ interface JudgedRun
 /** The results of the phases that are not in the history: the search in virtual time, and the benchmarks. */
 export type SearchAndBenchmarkResults = Pick<
   LockResult,
-  "explored" | "costs" | "latency" | "fullLoad" | "benchmarkCrashes"
+  "explored" | "costs" | "leaks" | "waiters" | "latency" | "fullLoad" | "benchmarkCrashes"
 >;
 
 export function pickSearchAndBenchmarkResults({
   explored,
   costs,
+  leaks,
+  waiters,
   latency,
   fullLoad,
   benchmarkCrashes,
 }: SearchAndBenchmarkResults): SearchAndBenchmarkResults {
-  const lists = Object.entries({ explored, costs, latency, fullLoad, benchmarkCrashes });
+  const lists = Object.entries({ explored, costs, leaks, waiters, latency, fullLoad, benchmarkCrashes });
   return Object.fromEntries(lists.filter(([, list]) => list?.length));
 }
 
@@ -99,12 +102,22 @@ export function resultOfRun(run: CheckedRun, meta: LockRunMeta, options: RunOpti
  */
 export function judgeRun(
   { plan, armRounds }: CheckedRun,
-  { scenarios, explored = [], latency = [], fullLoad = [], benchmarkCrashes = [], checks = [] }: RunOptions,
+  {
+    scenarios,
+    explored = [],
+    latency = [],
+    fullLoad = [],
+    benchmarkCrashes = [],
+    checks = [],
+    leaks = [],
+    waiters = [],
+  }: RunOptions,
 ): JudgedRun {
   const comparison = judgeLock({ plan, armRounds: roundsOfPlan(armRounds, plan) }, { checks });
   const trials = judgeFailureTrials(plan.trials ?? [], armRounds, { scenarios, checks });
   const all = [comparison, ...trials];
   const crashes = judgeBenchmarkCrashes(benchmarkCrashes);
+  const longUse = judgeLongUse(leaks, waiters);
   // Only the first example of each finding is kept, so put the replays of minimized counterexamples first. They have no
   // unnecessary faults.
   const simplestFirst = [...new Set([...trials.filter(({ trial }) => trial.defect), ...all])];
@@ -115,6 +128,7 @@ export function judgeRun(
   const findings = sortBySeverity([
     ...real.map((one) => withSourceLinesFrom(searched, one)),
     ...searched.filter(isNew),
+    ...longUse.findings,
   ]);
   const audits = { properties: reportKeyspaceMismatches(latency, fullLoad) };
   const isExplained = (one: Finding) =>
@@ -129,11 +143,14 @@ export function judgeRun(
           explored.map(({ arm }) => arm),
         );
   const properties = mergePropertyResults(
-    [...all, crashes, audits, ...explored, { properties: unsettled }].flatMap((one) => one.properties),
+    [...all, crashes, audits, ...explored, longUse, { properties: unsettled }].flatMap((one) => one.properties),
   );
   return {
     properties,
-    leftOut: comparison.leftOut.filter((line) => !properties.some(({ name }) => line.startsWith(`${name}: `))),
+    leftOut: [
+      ...comparison.leftOut.filter((line) => !properties.some(({ name }) => line.startsWith(`${name}: `))),
+      ...longUse.leftOut,
+    ],
     findings: [...findings, ...comparison.limits],
     warnings,
     limits: [...all.flatMap(({ limits }) => limits), ...searched.filter(({ inherent }) => inherent)],

@@ -190,7 +190,8 @@ export const lockOptions = {
     group: lock,
     type: { ...oneOf(...OPTIONAL_LOCK_TESTS, "benchmarks"), argument: "TEST" },
     examples: ["benchmarks", "trials,search"],
-    summary: "Skip these tests: plain-handler, trials, search, latency, throughput, or benchmarks for the last two",
+    summary:
+      "Skip these tests: plain-handler, trials, search, leaks, latency, throughput, or benchmarks for the last two",
   }),
   control: flag({
     group: lock,

@@ -1,6 +1,7 @@
 import { z } from "zod";
 import { warningSchema } from "../verdict/warnings.ts";
 import { commonResultFields, sourceExcerptSchema } from "./common-schema.ts";
+import { longUseFields } from "./leak-schema.ts";
 import { faultTimeSpanSchema } from "./matrix-schema.ts";
 
 /** A command and the reply that its client received, if any. */
@@ -96,6 +97,7 @@ export const exploreResultSchema = z.object({
    * incomplete if the search ran out of time.
    */
   margins: z.array(marginSchema),
+  ...longUseFields,
   warnings: z.array(warningSchema),
   /** The names of the failure scenarios that ran on real processes, if the lock could not be simulated. */
   realTrials: z.array(z.string()).optional(),

@@ -5,6 +5,7 @@ import type { Proportion } from "../statistics/intervals.ts";
 import { sum } from "../statistics/sums.ts";
 import { hasGrowingBacklog } from "./backlog.ts";
 import { capitalizeFirstWord } from "./causes.ts";
+import { readLeakPerCall } from "./leak-schema.ts";
 import type { ArmResult, Latency, LatencyBenchmark, LockCosts, LockResult, PeakThroughput } from "./lock-schema.ts";
 
 /** The measurement phases of a lock run. Reports group the metrics by phase, in this order. */
@@ -205,15 +206,17 @@ function costsOf(call: "acquire" | "release"): MachineIndependentMetric[] {
 }
 
 function leakOf(resource: "timer" | "listener" | "connection", state: string): MachineIndependentMetric {
-  const read = ({ latency }: LockMeasurements): number | undefined => latency?.leaks?.[`${resource}s`];
-  // Ignore small per-call averages. They come from one-time allocations, such as a pool or a shared timer, rather than
-  // from leaks.
-  const floor = 0.15;
+  const read = ({ result, arm }: LockMeasurements): number | undefined =>
+    readLeakPerCall(
+      result?.leaks?.find((test) => test.arm === arm.name),
+      `${resource}s`,
+    );
+  const floor = 0.001;
   return {
     kind: "exact",
     name: `leaks.${resource}s`,
     label: `${capitalizeFirstWord(resource)}s left per acquire`,
-    phase: "latency",
+    phase: "virtual time",
     unit: "",
     floor,
     threshold: 0.5,

@@ -4,6 +4,7 @@ import { propertySchema, propertyTableFields } from "../verdict/property.ts";
 import { warningSchema } from "../verdict/warnings.ts";
 import { commonResultFields, findingSchema } from "./common-schema.ts";
 import { defectSchema } from "./explore-schema.ts";
+import { longUseFields } from "./leak-schema.ts";
 import { lockTestSchema } from "./lock-tests.ts";
 
 /**
@@ -596,11 +597,6 @@ export const latencyBenchmarkSchema = timedCallsSchema.extend({
       interval: z.tuple([z.number(), z.number()]),
     })
     .optional(),
-  /**
-   * The mean numbers of timers, listeners and connections that one acquire and release leak. Only for a user's
-   * JavaScript lock.
-   */
-  leaks: z.object({ timers: z.number(), listeners: z.number(), connections: z.number() }).optional(),
   /** Absent on the user's own servers without `--allow-saturation`. */
   bestCase: bestCaseCostSchema.optional(),
   /** Only for a user's JavaScript lock in a run of full length. */
@@ -761,6 +757,7 @@ export const lockResultSchema = z.object({
   latency: z.array(latencyBenchmarkSchema).optional(),
   /** The commands, round trips and sleeps of each benchmarked lock that can be simulated. */
   costs: z.array(lockCostsSchema).optional(),
+  ...longUseFields,
   /** Workers that crashed in a benchmark. The history does not record them. */
   benchmarkCrashes: z.array(benchmarkCrashSchema).optional(),
   /** The limits of `--assert`, for each lock. Each is also a property. */

@@ -2,7 +2,7 @@
 import { z } from "zod";
 
 /** The tests that follow or accompany the rounds, and that `--skip-tests` accepts. */
-export const OPTIONAL_LOCK_TESTS = ["plain-handler", "trials", "search", "latency", "throughput"] as const;
+export const OPTIONAL_LOCK_TESTS = ["plain-handler", "trials", "search", "leaks", "latency", "throughput"] as const;
 export const LOCK_TESTS = ["duplicates", ...OPTIONAL_LOCK_TESTS] as const;
 export type LockTestName = (typeof LOCK_TESTS)[number];
 

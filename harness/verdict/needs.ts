@@ -46,6 +46,7 @@ export const REQUIRED_EVIDENCE = {
   "lock: fencing": { tokens: "The lock declares fencing tokens, but no acquire returned one." },
   "lock: jobs": { jobs: "No job was done." },
   "lock: no crash": { calls: "No worker called the lock." },
+  "lock: no leak": { "counts after calls": "The leak test made no call." },
   "lock: limit": { measured: "The figure was not measured." },
   "lock: own check": { grants: LOCK_NEVER_GRANTED_MESSAGE },
 

@@ -9,6 +9,7 @@ import {
   type ShownFinding,
 } from "../../harness/results/causes.ts";
 import type { ExploredDefect, ExploreResult } from "../../harness/results/explore-schema.ts";
+import { LONG_USE_CLASSES } from "../../harness/results/leak-classes.ts";
 import type { LockResult } from "../../harness/results/lock-schema.ts";
 import type { IdentifiedFinding } from "../../harness/results/tested.ts";
 import { formatAdvisedTtl } from "../../harness/results/ttl.ts";
@@ -121,6 +122,7 @@ function describeDiscovery(defect: ExploredDefect): string {
 }
 
 function describeObserved({ cause }: LockBug, result: LockResult | ExploreResult): Defect {
+  if (findingTag(cause.root) in LONG_USE_CLASSES) return describeLongUse(cause, result);
   if (result.kind === "explore") return describeCause(cause);
   const defect = describeCause(cause, { faults: faultsDuringFinding(result, cause.findings[0]) });
   const { sources } = result.findings.find((finding) => finding === cause.root) ?? {};
@@ -130,6 +132,12 @@ function describeObserved({ cause }: LockBug, result: LockResult | ExploreResult
     title: defect.title + describeFrequency(cause, result),
     ...adviseOnTtl(defect, cause, result),
   };
+}
+
+/** A leak or a lost wake-up has no timeline, and no plan that replays it. The run's own command finds it again. */
+function describeLongUse(cause: FailureCause, { findings, replay }: LockResult | ExploreResult): Defect {
+  const { sources } = findings.find((finding) => finding === cause.root) ?? {};
+  return { ...describeCause(cause), diagram: undefined, sources, place: sources?.[0]?.place, replay };
 }
 
 function describeFrequency({ arm, told: { check, count } }: FailureCause, { arms }: LockResult): string {

@@ -3,6 +3,7 @@ import type { ExploreResult } from "../../harness/results/explore-schema.ts";
 import type { ReportDocument } from "../document.ts";
 import { appendKeyBlockedDuration, textOfFinding } from "../evidence/describe.ts";
 import { escapeAndTruncate, formatDuration, formatNumber, interruptedHeadline, plural } from "../format.ts";
+import { describeWaiters, listKeptKeys } from "../summary/long-use.ts";
 
 /** The report of `harness explore`: the warnings, and the faults that the lock tolerates. */
 export function buildExploreReport(result: ExploreResult): ReportDocument {
@@ -45,6 +46,11 @@ export function buildExploreReport(result: ExploreResult): ReportDocument {
         title: "Margins",
         lead: `Each fault was injected alone, at the most harmful moment in a ${isRenewed ? "job that outlasts the lease" : "short job"}.`,
         blocks: [{ list: margins.map(({ told }) => told) }],
+      },
+      {
+        id: "long-use",
+        title: "Costs of long use",
+        blocks: [{ list: [...(result.waiters ?? []).flatMap(describeWaiters), ...listKeptKeys(result)] }],
       },
       {
         id: "tried",

@@ -13,6 +13,7 @@ import { isClosedLoop } from "../summary/load-figures.ts";
 import { locksWithoutBaselines } from "../summary/lock.ts";
 import { explainMissingPeakThroughput } from "../summary/lock-benchmarks.ts";
 import { explainBacklog, lockColumnHeading } from "../summary/lock-figures.ts";
+import { listKeptKeys } from "../summary/long-use.ts";
 import { headlineTable } from "./lock-metric-table.ts";
 import { describeMemoryUse } from "./long-run.ts";
 
@@ -69,6 +70,7 @@ export function summariseForTerminal(result: LockResult): TerminalSummary {
     ...describeQueueSettings(result),
     ...explainBacklog(result),
     ...describeMemoryUse(result),
+    ...listKeptKeys(result),
     ...explainMissingPeakThroughput(result),
   ];
   if (result.status === "passed")

@@ -39,6 +39,7 @@ describe("harness lock", () => {
         "plain-handler": plan.hasPlainHandler || sample.ack === "after",
         trials: plan.trials,
         search: searchedLocks.length > 0,
+        leaks: request.simulatedLocks.some(({ testsLeaks }) => testsLeaks),
         latency: benchmarks.includes("latency"),
         throughput: benchmarks.includes("throughput"),
       };

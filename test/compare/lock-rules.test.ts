@@ -83,12 +83,12 @@ test.each(["latency", "fullLoad", "costs"])(
 );
 
 const busy = { disturbedShare: 0.9 };
-const measured = ({ failed = 0, stalled = 0, cycleMs = 0.4, referenceMs = 0.2, ...leaks } = {}) => ({
+const measured = ({ failed = 0, stalled = 0, cycleMs = 0.4, referenceMs = 0.2, ...leaked } = {}) => ({
+  leaked,
   benchmark: {
     failures: { count: failed, cycles: 1_500 },
     stalledCalls: { failures: stalled },
     cpu: { cycleMs, referenceMs, interval: [0.9, 1.1].map((error) => (error * cycleMs) / referenceMs) },
-    leaks: { timers: 0, listeners: 0, connections: 0, ...leaks },
   },
 });
 const rowOf = (result, label) => listComparisonRows(result).find(({ name }) => name === label);
@@ -100,7 +100,7 @@ test.each([
   [{ cycleMs: 0.42 }, [], "too noisy to tell whether acquire p50"],
   [{ cycleMs: 4, referenceMs: 2 }, [], "too noisy to tell whether acquire p50"],
   [{ timers: 1 }, ["leaks.timers"], "each acquire now leaves one timer running"],
-  [{ timers: 0.1 }, [], "too noisy to tell whether acquire p50"],
+  [{ timers: 0.1 }, ["leaks.timers"], "leaves 0.1 timers running"],
   [{ listeners: 2 }, ["leaks.listeners"], "leaves 2 listeners attached"],
   [{ connections: 1 }, ["leaks.connections"], "leaves one connection open"],
 ])(

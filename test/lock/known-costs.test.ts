@@ -3,11 +3,8 @@
 
 import { readFileSync } from "node:fs";
 import { join, resolve } from "node:path";
-import { afterEach, expect, onTestFinished, test, vi } from "vitest";
-import { prepareLockForSearch } from "../../harness/commands/explore/explore.ts";
-import { findMatrixLocks } from "../../harness/commands/workloads.ts";
-import { startSupervisor } from "../../harness/core/supervisor/parent.ts";
-import { countLockCallCosts } from "../../harness/lock/explore/explore.ts";
+import { afterEach, expect, test, vi } from "vitest";
+import { measureLock } from "../support/long-use.ts";
 import { folderForTest, ROUNDS_ONLY, startHarness } from "../support/run-harness.ts";
 
 const LOCK = `${resolve("test/fixtures/locks/changed-lock.mjs")}(call="withLock(name, ttlMs, work)")`;
@@ -21,13 +18,7 @@ test.each([
   "the simulation counts the commands, round trips and sleeps per call of the lock variant %s",
   async (change, acquire, halfRetryMs) => {
     vi.stubEnv("LOCK_CHANGE", change);
-    const supervisor = await startSupervisor({ runId: `costs-${process.pid}-${change}` });
-    onTestFinished(() => supervisor.close());
-    const [lock] = await findMatrixLocks([LOCK], ".");
-    const costs = await countLockCallCosts(await prepareLockForSearch(lock), {
-      supervisor,
-      signal: new AbortController().signal,
-    });
+    const { costs } = await measureLock(LOCK, { countsCosts: true });
     expect(costs).toMatchObject({ acquire, release: { commands: 3, roundTrips: 1, sleepMs: 0 } });
     expect(Math.abs(costs.busyKeyWaitMs / halfRetryMs - 1)).toBeLessThan(0.25);
   },

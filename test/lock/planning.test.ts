@@ -74,7 +74,7 @@ describe("a limit", () => {
     ],
     ["fullLoad>=1000/s", { redis: "redis://127.0.0.1:1" }, "--allow-saturation"],
     ["acquire.roundTrips<=1", { sweep: "rate" }, "a sweep does not count commands"],
-    ["leaks.timers<=0", {}, "only for your own lock"],
+    ["leaks.timers<=0", { skipTests: "leaks" }, "the leak test is skipped"],
     ["pause.p50<1s", { pause: "0" }, "Redis never pauses"],
     ["lostLocks<=0", {}, "this run has no failover"],
     ["duplicates<=0", { rate: "max" }, "--rate max runs no jobs"],

@@ -20,6 +20,7 @@ import {
 } from "../../lock/explore/schedule.ts";
 import { propertiesOfAbortedSearch } from "../../lock/explore/table.ts";
 import { listNotGuaranteed } from "../../lock/judge.ts";
+import { judgeLongUse } from "../../lock/leaks/judge.ts";
 import type { MatrixLock } from "../../lock/matrix/cells.ts";
 import { resolveCustomCheckFiles } from "../../lock/own-checks.ts";
 import type { ExploredDefect, ExploreResult } from "../../results/explore-schema.ts";
@@ -27,6 +28,7 @@ import { sandboxOptions } from "../../sandbox/options.ts";
 import { MIN_SCHEDULES } from "../../search/minimum-depth.ts";
 import type { SearchBudget } from "../../search/pool.ts";
 import type { Limit } from "../../verdict/property.ts";
+import { mergePropertyResults } from "../../verdict/verdict.ts";
 import { exploreOptions } from "../config/command-options.ts";
 import { commonOptions, knownFindingsOptions } from "../config/common-options.ts";
 import { baseFolderOfOption } from "../config/config-file.ts";
@@ -52,6 +54,7 @@ import {
 } from "../workloads.ts";
 import { withRelativeSourceLocations } from "./defect-source.ts";
 import { announceDefects, sortDefectsBySeverity, storeDefect, storePlan } from "./found-defects.ts";
+import { storeLongUse } from "./long-use.ts";
 import { statusOfSearch, toStoredFinding } from "./status.ts";
 
 export const exploreOptionTable = {
@@ -223,7 +226,10 @@ async function exploreAndStore(request: ExploreRequest, run: Run<"explore">, io:
         violations: defects.filter(({ inherent }) => !inherent).length,
       }),
   });
-  const { tried, properties, leftOut, limits, further, suspicions, margins, warnings } = explored;
+  const longUse = storeLongUse(explored.longUse, { arm: subject.lock.name, cwd: io.cwd });
+  const ofLongUse = judgeLongUse(longUse.leaks, longUse.waiters);
+  const properties = mergePropertyResults([...explored.properties, ...ofLongUse.properties]);
+  const { tried, leftOut, limits, further, suspicions, margins, warnings } = explored;
   const { status, statusReason } = statusOfSearch(properties, plural(tried.schedules, "schedule"));
   const assumptions = [subject.lock.suppliedClient?.warning ?? []].flat();
   if (explored.gap && status !== "failed" && !schedule) {
@@ -235,9 +241,10 @@ async function exploreAndStore(request: ExploreRequest, run: Run<"explore">, io:
     ...unfinished(statusReason),
     status,
     properties,
-    leftOut,
+    ...longUse,
+    leftOut: [...leftOut, ...ofLongUse.leftOut],
     limits: limits.flatMap((limit) => withMargin(limit, margins)),
-    findings: [...stored.findings, ...further.map(toStoredFinding)],
+    findings: [...stored.findings, ...further.map(toStoredFinding), ...ofLongUse.findings],
     replay: (schedule && stored.defects[0]?.replay) ?? request.replay,
     tried,
     suspicions: suspicions.map(({ tag, findings, schedule }, index) => ({

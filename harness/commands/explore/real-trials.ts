@@ -39,7 +39,7 @@ export async function judgeLockOnRealProcesses(
   return {
     ...statusOfSearch(properties, `${plural(plan.trials.length, "trial")} on real processes`),
     properties,
-    leftOut: [...judged.leftOut, ...listUntestedFailureCases(plan)],
+    leftOut: [...judged.leftOut, ...listUntestedFailureCases(plan), "leaks: the lock could not be simulated"],
     limits: listNotGuaranteed(judged.limits),
     findings: judged.findings.map(toStoredFinding),
     defects: [],

@@ -43,6 +43,12 @@ const RULES: readonly Rule[] = [
       ? "a sweep does not count commands. Check this limit in a run without --sweep"
       : locks.some(({ queue, isBridged }) => queue !== undefined || isBridged) &&
         "it is counted in virtual time, which needs a lock in JavaScript. Limit a latency instead"),
+  ({ metric }, { tests }) => {
+    const { skipped } = tests.find(({ name, skipped }) => name === "leaks" && skipped !== undefined) ?? {};
+    return (
+      metric.name.startsWith("leaks.") && skipped !== undefined && `the leak test is skipped (${skipped}). Change that`
+    );
+  },
   (assertion, run) => {
     const { phase } = assertion.metric;
     if (phase === "virtual time" || isFromRounds(assertion, run)) return false;
@@ -52,7 +58,7 @@ const RULES: readonly Rule[] = [
     return skipped !== undefined && `the ${test} benchmark is skipped (${skipped}). Change that${instead}`;
   },
   ({ metric }, { locks }) =>
-    (metric.phase === "long use" || metric.name.startsWith("leaks.")) &&
+    metric.phase === "long use" &&
     locks.some(({ module, isBridged }) => isBuiltInWorkload(module) || isBridged) &&
     "it is measured only for your own lock in JavaScript. Pass one with --lock FILE",
   ({ metric }, { plan }) =>

@@ -10,7 +10,6 @@ import type { RedisNodeAddress } from "../../core/redis-url.ts";
 import { JOURNALS_FOLDER, storeHistory } from "../../history/journal.ts";
 import type { Assertion } from "../../lock/assertions/assertion.ts";
 import { type BenchmarkName, type BenchmarkResults, runBenchmarks } from "../../lock/benchmark/run-benchmarks.ts";
-import type { MatrixLock } from "../../lock/matrix/cells.ts";
 import type { RemoteHosts } from "../../lock/remote/hosts.ts";
 import { generateJoinToken } from "../../lock/remote/wire.ts";
 import { planInconclusiveTrialRetries } from "../../lock/run/repeat-trials.ts";
@@ -21,15 +20,14 @@ import { WorkerModuleError } from "../../lock/run/worker-process.ts";
 import type { PlannedSweep } from "../../lock/sweep/steps.ts";
 import type { RedisInstallation } from "../../redis/find-system.ts";
 import { withFullStop } from "../../results/causes.ts";
-import type { LockCosts } from "../../results/lock-schema.ts";
 import type { RunFolder } from "../../results/store.ts";
 import type { CommandIo } from "../io.ts";
 import { listModulesForRemoteHost } from "../other-machines.ts";
 import type { Run } from "../run.ts";
 import { holdfastBuildId } from "../version.ts";
-import { countAllCosts } from "./costs.ts";
 import { showLockProgress } from "./progress.ts";
 import type { BackgroundLockSearch } from "./search.ts";
+import { type SimulatedLock, type SimulatedUse, simulateUse } from "./simulated-use.ts";
 
 /** The plan of a lock run on real processes, and the servers to run it on. */
 export interface RealRunRequest {
@@ -40,8 +38,8 @@ export interface RealRunRequest {
   benchmarks?: readonly BenchmarkName[];
   /** The limits of `--assert`. */
   assertions?: readonly Assertion[];
-  /** The locks whose commands, round trips and sleeps are counted in virtual time. */
-  countedLocks?: readonly MatrixLock[];
+  /** The locks whose costs, leaks or waiters are measured in virtual time. */
+  simulatedLocks?: readonly SimulatedLock[];
   /**
    * True to rerun a failure scenario whose intended situation did not occur. A replay runs only the attempts in its
    * plan.
@@ -73,7 +71,7 @@ interface PlayedPhases {
   hadServers: boolean;
   repeats: PlannedTrial[];
   benchmarks?: BenchmarkResults;
-  costs?: LockCosts[];
+  simulatedUse?: SimulatedUse;
 }
 
 /**
@@ -98,10 +96,10 @@ export async function runRoundsAndBenchmarks(request: RealRunRequest, options: P
   let resources: RunResources | undefined;
   const over = new AbortController();
   const owner = { supervisor: setup.supervisor, signal: AbortSignal.any([io.signal, over.signal]) };
-  // Count the locks' commands only after the search has ended. Both are simulations, and the real workers need the
+  // Measure the locks' use only after the search has ended. Both are simulations, and the real workers need the
   // other cores.
   const simulating = Promise.resolve(search?.ended).then(async () => {
-    played.costs = await countAllCosts(request.countedLocks ?? [], owner);
+    played.simulatedUse = await simulateUse(request, owner, io.cwd);
   });
   const shown = showLockProgress(plan, io.progress, {
     folder: folder.path,
@@ -153,9 +151,10 @@ export async function runRoundsAndBenchmarks(request: RealRunRequest, options: P
     await playRounds().catch(keepError);
     keepHeapSmall(false);
     await mergeJournals().catch(keepError);
-    if (!resources || benchmarks.length === 0 || played.error !== undefined || io.signal.aborted) return played;
-    await resources.closeSpares();
+    if (!resources || played.error !== undefined || io.signal.aborted) return played;
+    if (benchmarks.length > 0) await resources.closeSpares();
     await simulating;
+    if (benchmarks.length === 0) return played;
     played.benchmarks = await runBenchmarks(benchmarks, {
       ...setup,
       ...resources,

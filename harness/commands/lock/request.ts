@@ -3,7 +3,7 @@ import { basename, relative, resolve } from "node:path";
 import { trialScenarios } from "../../../workloads/matrix-cases/registry.ts";
 import { awaitsCommand, numbered, type TopologyName } from "../../contracts/fault.ts";
 import type { JobTime, LockPlan } from "../../contracts/lock-plan.ts";
-import { hasRivalLoops, isPerformanceOnly } from "../../contracts/lock-plan.ts";
+import { findHotKeys, hasRivalLoops, isPerformanceOnly } from "../../contracts/lock-plan.ts";
 import { isBridged } from "../../contracts/module-ref.ts";
 import { isSetByUser, type ResolvedOptions, withOptionDefaults } from "../../core/config/option.ts";
 import { formatDurationMs } from "../../core/config/units.ts";
@@ -143,7 +143,10 @@ export async function makeLockRequest(given: LockOptions, context: CommandReques
     repeatsTrials: true,
     benchmarks,
     assertions: [...new Map(values.assert.map((assertion) => [assertion.text, assertion])).values()],
-    countedLocks: countsCosts ? locks.filter((lock) => lock.queue === undefined && !lock.isBridged) : [],
+    simulatedLocks: locks
+      .filter((lock) => lock.queue === undefined && !lock.isBridged)
+      .map((lock) => ({ lock, countsCosts, testsLeaks: includesTest(tests, "leaks", lock.name) }))
+      .filter(({ testsLeaks }) => countsCosts || testsLeaks || (!sweep && findHotKeys(plan))),
     adjustments: [
       ...adjustments,
       ...locks.flatMap(({ name, suppliedClient }) =>

@@ -48,7 +48,7 @@ const SKIP_RULES: readonly SkipRule[] = [
   { skips: BENCHMARKS, reason: ({ values }) => values.virtual && "virtual time" },
   // `compare --run` starts many short runs, and takes its timings from their rounds.
   {
-    skips: BENCHMARKS,
+    skips: ["leaks", ...BENCHMARKS],
     reason: (run) => pureBenchmarkOption(run) && benchmarkDurationFactor(run.plan) < 1 && "short --duration",
   },
 
@@ -71,8 +71,8 @@ const SKIP_RULES: readonly SkipRule[] = [
     reason: ({ values }) => values.redis.length > 0 && !values.allowSaturation && "--redis without --allow-saturation",
   },
 
-  { skips: ["search"], reason: (_, lock) => lock.isBridged === true && "the lock is not in JavaScript" },
-  { skips: ["search"], reason: (_, lock) => lock.queue !== undefined && "a queue's built-in lock" },
+  { skips: ["search", "leaks"], reason: (_, lock) => lock.isBridged === true && "the lock is not in JavaScript" },
+  { skips: ["search", "leaks"], reason: (_, lock) => lock.queue !== undefined && "a queue's built-in lock" },
   // The plain handler and the benchmarks run for all locks or for none.
   {
     skips: ["plain-handler"],

@@ -16,10 +16,10 @@ import { sum } from "../../statistics/sums.ts";
 import type { CommandIo } from "../io.ts";
 import type { Run } from "../run.ts";
 import type { ProgressDisplay } from "../terminal.ts";
-import { countAllCosts } from "./costs.ts";
 import { nameOfRound } from "./progress.ts";
 import type { LockRequest } from "./request.ts";
 import { buildLockRunMetadata, judgeHistory, makeUnfinishedLockResult } from "./result.ts";
+import { simulateUse } from "./simulated-use.ts";
 import { startBackgroundLockSearch } from "./start-search.ts";
 
 /** Runs the plan in virtual time, without servers and processes. */
@@ -59,11 +59,13 @@ async function simulateAndSearch({ request, run, io, metaNow }: Simulation): Pro
       unknown: [...unsimulated].map(([lock, reason]) => `${lock}: ${reason} Run it without --virtual.`),
     });
   const all = { ...now, warnings: [...(now.warnings ?? []), ...warnings], unknown: [...gaps, ...doubts] };
-  const costs = await countAllCosts(request.countedLocks ?? [], {
-    supervisor: await run.supervisor(),
-    signal: io.signal,
-  });
-  return await judgeHistory(request.plan, run.folder, all, { explored, costs });
+  const use = await simulateUse(request, { supervisor: await run.supervisor(), signal: io.signal }, io.cwd);
+  return await judgeHistory(
+    request.plan,
+    run.folder,
+    { ...all, interrupted: run.interruption() },
+    { explored, ...use },
+  );
 }
 
 /**

@@ -6,7 +6,6 @@ import { summariseLatencies } from "../../statistics/histogram.ts";
 import { sorted } from "../../statistics/quantiles.ts";
 import { summariseCpu } from "./cpu-time.ts";
 import { findUnrecoveredFailure } from "./failures.ts";
-import type { ResourceLeakCounts } from "./leaks.ts";
 import type { BenchmarkPhase } from "./phase.ts";
 import {
   countLockCyclesHitByStalls,
@@ -68,7 +67,6 @@ export interface LatencyBenchmarkConditions extends Pick<LockCallSchedule, "serv
    * slow them down.
    */
   timePings(schedule: LockCallSchedule): Promise<TimedLockCycle[]>;
-  countLeaks: (() => Promise<ResourceLeakCounts>) | undefined;
 }
 
 /** The timed acquire-release cycles of one measurement period, and the plain PINGs that they are compared with. */
@@ -80,7 +78,7 @@ interface Block {
 /** Measures acquire and release under the run's network jitter, and then acquire across one Redis pause. */
 export async function measureLatency(
   phase: BenchmarkPhase,
-  { faults, roundMs, workerCount, isExternal, serverPids, timePings, countLeaks }: LatencyBenchmarkConditions,
+  { faults, roundMs, workerCount, isExternal, serverPids, timePings }: LatencyBenchmarkConditions,
   system: SystemUnderTest,
 ): Promise<MeasuredLatency> {
   const { workers, scale, nowNs, nextStartNs, signal } = phase;
@@ -142,7 +140,7 @@ export async function measureLatency(
   }
 
   if (measured.acquire.count === 0 || measured.lastingFailure) return measured;
-  return { ...measured, ...(await measurePause()), leaks: await countLeaks?.() };
+  return { ...measured, ...(await measurePause()) };
 }
 
 /** Chooses the benchmark's request rate from the highest rate that the lock sustained in the warm-up phases. */

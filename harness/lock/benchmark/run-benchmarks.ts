@@ -249,8 +249,6 @@ async function latencyOf(
   const conditions = {
     serverPids: isBridged(arm.lock) ? undefined : pids,
     timePings,
-    // Skip the leak check for built-in locks: it permanently slows the process, which the throughput benchmark reuses.
-    countLeaks: isBridged(arm.lock) || isBuiltInWorkload(arm.lock) ? undefined : workers.countLeaks,
     faults: round.faults,
     roundMs: plan.roundMs,
     workerCount: plan.workers,

@@ -12,7 +12,6 @@ import { lockName } from "../plan/lock-name.ts";
 import type { ConnectedWorker } from "../worker/connected-worker.ts";
 import { callAsPromise, readReportedDuration } from "../worker/contract-answers.ts";
 import type { PingLatencyProbe } from "../worker/reference.ts";
-import { countResourceLeaks, type ResourceLeakCounts } from "./leaks.ts";
 
 /** When the workers request locks. Times are ns since the start of the run, on a clock that all processes share. */
 export interface LockCallSchedule {
@@ -108,14 +107,6 @@ export const createPingOnlyLockStub = ({ ping }: PingLatencyProbe): BenchmarkCal
   acquire: async () => ((await ping()) === undefined ? asFailure("no reply") : { outcome: "granted", token: "" }),
   release: async () => ((await ping()) === undefined ? asFailure("no reply") : { outcome: "released" }),
 });
-
-/** Counts the resources that the worker's lock leaks. Resolves with undefined if too few calls succeeded in time. */
-export function countWorkerLeaks(worker: BenchmarkCaller): Promise<ResourceLeakCounts> {
-  const counting = countResourceLeaks(async (index) =>
-    Number.isFinite(await timeSingleCycleMs(worker, `leaks-${index}`)),
-  );
-  return awaitWithTimeout(LAST_CALLS_MS, counting, () => undefined);
-}
 
 /** Acquires and releases a key, and resolves with the time of both calls. Resolves with infinity if either fails. */
 export async function timeSingleCycleMs(worker: BenchmarkCaller, name: string): Promise<number> {

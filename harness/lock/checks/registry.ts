@@ -1,5 +1,6 @@
 import type { Check, Finding, FindingClass } from "../../contracts/check.ts";
 import { findingTag } from "../../results/causes.ts";
+import { LONG_USE_CLASSES } from "../../results/leak-classes.ts";
 import type { LockPropertyChecker } from "./checker.ts";
 import { mutualExclusionChecker } from "./exclusion.ts";
 import { fencingChecker } from "./fencing.ts";
@@ -24,7 +25,9 @@ export const lockCheckers: readonly LockPropertyChecker[] = [
   noCrashChecker,
 ];
 
-const classes = new Map(lockCheckers.flatMap((checker) => Object.entries(checker.classes)));
+const classes = new Map<string, FindingClass>(
+  [...lockCheckers.map((checker) => checker.classes), LONG_USE_CLASSES].flatMap((own) => Object.entries(own)),
+);
 
 /**
  * Looks up the title, explanation and fix for a kind of finding. Undefined if it comes from another Holdfast version or

@@ -1,6 +1,8 @@
 // The process in which the schedules of a lock search run.
 import { serve } from "../../simulation/process/serve.ts";
+import { interceptListeners } from "../leaks/listeners.ts";
 
+interceptListeners();
 await serve({ watches: "call" }, async () => {
   limitErrorOutput();
   return new (await import("./runner.ts")).ScheduleRunner();

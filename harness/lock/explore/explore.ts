@@ -11,6 +11,7 @@ import { isNotSimulatedError } from "../../simulation/redis/gaps.ts";
 import { type Warning, warning } from "../../verdict/warnings.ts";
 import { contentionSchedule } from "./aimed-schedules.ts";
 import type { Defect } from "./defects.ts";
+import type { LongUseFindings, LongUseOptions } from "./long-use.ts";
 import { describeLongLease, findToleranceMargins, type ToleranceMargin } from "./margins.ts";
 import { withRenewalMode } from "./observe.ts";
 import type { LockUnderSearch } from "./play.ts";
@@ -50,7 +51,12 @@ export interface LockExploration extends LockSearchResult {
   gap?: string;
   /** The TTL that the lock gave its key, if it chooses the TTL itself. */
   ownTtlMs?: number | undefined;
+  /** Absent in a regression test or a quick search. */
+  longUse?: LongUseFindings;
 }
+
+/** As in the schedules, a worker runs up to three jobs concurrently. */
+const LONG_USE: LongUseOptions = { testsLeaks: true, concurrency: 3 };
 
 /** The extra time for measuring fault tolerance margins, as a fraction of the search's time budget. */
 const MARGINS_SHARE = 0.5;
@@ -132,7 +138,13 @@ async function searchAndMeasure(
     const tested = searched.properties.filter(({ state }) => state !== "not tested");
     const properties = markIfInconclusive(known && tested.length > 0 ? tested : searched.properties, doubt);
     const explored = { ...searched, properties, doubt, warnings, margins: [], ownTtlMs: ownLeaseMs || undefined };
-    if (known || isBrief || !holder || searched.hasEndedEarly) return explored;
+    if (known || isBrief) return explored;
+    const withLongUse = async (rest: LockExploration): Promise<LockExploration> => {
+      const longUse = await processes[0]!.call("testLongUse", LONG_USE).catch(explainUntestedLongUse(LONG_USE));
+      signal.throwIfAborted();
+      return { ...rest, longUse };
+    };
+    if (!holder || searched.hasEndedEarly) return await withLongUse(explored);
 
     let [turn, usedMs, isCutShort] = [0, 0, false];
     const breaks = async (schedule: Schedule) => {
@@ -152,7 +164,11 @@ async function searchAndMeasure(
       ...(await findToleranceMargins({ renewal, holder, holders, broken, failsWithoutFault }, breaks, isTimeOver)),
       ...describeLongLease(ownLeaseMs),
     ];
-    return { ...explored, margins, warnings: isCutShort ? [...warnings, MARGINS_MISSING] : warnings };
+    return await withLongUse({
+      ...explored,
+      margins,
+      warnings: isCutShort ? [...warnings, MARGINS_MISSING] : warnings,
+    });
   } finally {
     for (const each of [...processes, confirmer]) each?.end();
   }
@@ -200,18 +216,28 @@ export async function violatesExclusionWithoutFaults(subject: LockUnderSearch, o
 }
 
 /**
- * Counts a lock's commands, round trips and sleeps per call. Uses a fresh process, so that state left by a search
- * cannot affect them.
+ * Counts a lock's commands, round trips and sleeps per call, and tests its long use. Uses a fresh process, so that
+ * state left by a search cannot affect them. A lock that cannot be simulated gets no counts.
  */
-export async function countLockCallCosts(
+export async function measureInFreshProcess(
   subject: LockUnderSearch,
+  { countsCosts, ...options }: LongUseOptions & { countsCosts: boolean },
   owner: ProcessOwner,
-): ReturnType<ScheduleRunner["measureCosts"]> {
+): Promise<{ costs: Awaited<ReturnType<ScheduleRunner["measureCosts"]>>; longUse: LongUseFindings }> {
   const { call, end } = startRunner({ ...owner, isBrief: true });
   try {
-    await call("load", subject);
-    return await call("measureCosts");
+    const loading = call("load", subject);
+    const costs = countsCosts ? await loading.then(() => call("measureCosts")).catch(() => undefined) : undefined;
+    const testing = loading.then(() => call("testLongUse", options));
+    return { costs, longUse: await testing.catch(explainUntestedLongUse(options)) };
   } finally {
     end();
   }
 }
+
+const explainUntestedLongUse =
+  ({ testsLeaks }: LongUseOptions) =>
+  (error: unknown): LongUseFindings => {
+    const gaps = [`any call, because the lock could not be simulated (${messageOf(error).split(/\.(?: |$)/)[0]})`];
+    return { leaks: testsLeaks ? { calls: 0, found: [], kept: [], gaps } : undefined, waiters: undefined };
+  };

@@ -110,25 +110,34 @@ interface PlayOptions {
 /** Runs a schedule in virtual time. Resolves with undefined if its faults conflict. */
 export type SchedulePlayer = (schedule: Schedule, options?: PlayOptions) => Promise<ExecutedSchedule | undefined>;
 
+/** Returns each simulated worker's function that loads its copy of the lock. */
+export type LoadLockCopies = (hasOwnHosts: boolean) => Promise<LoadWorkloads[]>;
+
+export function createLockCopyLoader({ lock: { module }, jobs }: LockUnderSearch): LoadLockCopies {
+  // A package may read the host name while loading, so workers with separate host names need separate module copies.
+  const copiesByHosts = new Map<boolean, Promise<LoadWorkloads[]>>();
+  const paths = { lock: module.path, call: readCallOption(module.options), job: jobs.webhook!.path };
+  return (hasOwnHosts) =>
+    copiesByHosts.getOrInsertComputed(hasOwnHosts, () => {
+      const hosts = Array.from({ length: MAX_WORKERS }, (_, index) => hostNameOf({ hasOwnHosts }, index + 1));
+      return loadModulesPerSimulatedProcess({ ...paths, workers: MAX_WORKERS }, hosts);
+    });
+}
+
 /**
  * Creates the function that runs a schedule against the lock in virtual time, and checks the result.
  * @param defect a kind of finding that counts as a violation, even if it is normally a warning or not guaranteed
  */
-export function createSchedulePlayer(subject: LockUnderSearch, defect?: string): SchedulePlayer {
+export function createSchedulePlayer(
+  subject: LockUnderSearch,
+  defect?: string,
+  loadCopies = createLockCopyLoader(subject),
+): SchedulePlayer {
   let checks: ReturnType<typeof loadCustomChecks> | undefined;
-  // A package may read the host name while loading, so workers with separate host names need separate module copies.
-  const copiesByHosts = new Map<boolean, Promise<LoadWorkloads[]>>();
   const starters = new Map<string, Promise<LoadWorkerModules>>();
   // The built-in jobs are stateless, so all workers can share one job module.
   async function starterFor({ job: { path }, hasOwnHosts = false }: LockPlan): Promise<LoadWorkerModules> {
-    const { module } = subject.lock;
-    const hosts = Array.from({ length: MAX_WORKERS }, (_, index) => hostNameOf({ hasOwnHosts }, index + 1));
-    const loaded = await copiesByHosts.getOrInsertComputed(hasOwnHosts, () =>
-      loadModulesPerSimulatedProcess(
-        { lock: module.path, call: readCallOption(module.options), job: path, workers: MAX_WORKERS },
-        hosts,
-      ),
-    );
+    const loaded = await loadCopies(hasOwnHosts);
     const job = jobFromModule(await loadModule(path), path);
     return async (worker) => ({ ...(await loaded[worker - 1]!()), job });
   }

@@ -1,10 +1,18 @@
 import { withCpuMs } from "../../search/pool.ts";
+import { hasFixedLockKey } from "../call/call.ts";
 import { contrastWithPassingRun } from "./contrast.ts";
 import { measureLockCallCosts } from "./costs.ts";
 import { diagnoseByRerunning } from "./cures.ts";
 import { LockCallSiteRecorder } from "./lock-calls.ts";
+import { type LongUseFindings, type LongUseOptions, testLongUse } from "./long-use.ts";
 import { type ObservedLockBehavior, observeLock, type ScheduleOutcome, summarizeScheduleRun } from "./observe.ts";
-import { createSchedulePlayer, type LockUnderSearch, type SchedulePlayer } from "./play.ts";
+import {
+  createLockCopyLoader,
+  createSchedulePlayer,
+  type LoadLockCopies,
+  type LockUnderSearch,
+  type SchedulePlayer,
+} from "./play.ts";
 import { LONG_JOB_SCHEDULE, type Schedule } from "./schedule.ts";
 import { findUncontendedFailure, UNCONTENDED_SCHEDULE } from "./unsimulated.ts";
 
@@ -17,14 +25,15 @@ export interface ScheduleRun {
 
 /** The functions of a process that runs schedules for a search. */
 export class ScheduleRunner {
-  private loaded: { subject: LockUnderSearch; play: SchedulePlayer } | undefined;
+  private loaded: { subject: LockUnderSearch; play: SchedulePlayer; loadCopies: LoadLockCopies } | undefined;
 
   /**
    * Loads a fresh copy of the lock's module for each simulated worker.
    * @param defect the kind of finding that a generated regression test looks for
    */
   async load(subject: LockUnderSearch, defect?: string): Promise<void> {
-    this.loaded = { subject, play: createSchedulePlayer(subject, defect) };
+    const loadCopies = createLockCopyLoader(subject);
+    this.loaded = { subject, play: createSchedulePlayer(subject, defect, loadCopies), loadCopies };
     await this.loaded.play({ ...LONG_JOB_SCHEDULE, jobs: [] });
   }
 
@@ -39,6 +48,18 @@ export class ScheduleRunner {
 
   measureCosts(): ReturnType<typeof measureLockCallCosts> {
     return measureLockCallCosts(this.loaded!.play);
+  }
+
+  async testLongUse({ testsLeaks, ...use }: LongUseOptions): Promise<LongUseFindings> {
+    const { subject, loadCopies } = this.loaded!;
+    const { module, capabilities } = subject.lock;
+    const copies = await loadCopies(false);
+    const load = (worker: number) => copies[worker - 1]!();
+    const { options } = module;
+    return await testLongUse(
+      { ...use, load, options, nodes: capabilities.nodes, hasFixedKey: hasFixedLockKey(options) },
+      testsLeaks,
+    );
   }
 
   observe(): Promise<ObservedLockBehavior> {

@@ -16,7 +16,6 @@ import type { Journal } from "../../history/journal.ts";
 import type { BestCaseCost, LongUse } from "../../results/lock-schema.ts";
 import { sumFields } from "../../statistics/sums.ts";
 import type { LockCallCounts } from "../benchmark/count-calls.ts";
-import type { ResourceLeakCounts } from "../benchmark/leaks.ts";
 import type { LockCallSchedule, TimedLockCycle } from "../benchmark/time-calls.ts";
 import type { TimedJobs, TimeSliceSchedule } from "../benchmark/time-jobs.ts";
 import { hostNameFlag, hostNameOf } from "../host-name.ts";
@@ -54,7 +53,6 @@ export interface WorkerProcess extends Omit<FaultWorker, "kill" | "terminate"> {
   timePings?(schedule: LockCallSchedule): Promise<TimedLockCycle[]>;
   measureBestCase?(): Promise<BestCaseCost>;
   measureLongUse?(): Promise<LongUse>;
-  countLeaks?(): Promise<ResourceLeakCounts>;
   timeCalls?(schedule: LockCallSchedule): Promise<TimedLockCycle[]>;
   timeJobs?(schedule: TimeSliceSchedule): Promise<TimedJobs>;
   countCalls?(): Promise<LockCallCounts>;
@@ -169,7 +167,6 @@ export function startWorkerProcess(options: WorkerProcessOptions): WorkerProcess
     timePings: (schedule) => channel.call("timePings", schedule),
     measureBestCase: () => channel.call("measureBestCase"),
     measureLongUse: () => channel.call("measureLongUse"),
-    countLeaks: () => channel.call("countLeaks"),
     timeCalls: (schedule) => channel.call("timeCalls", schedule),
     timeJobs: (schedule) => channel.call("timeJobs", schedule),
     countCalls: () => channel.call("countCalls"),
@@ -390,8 +387,6 @@ export interface RoundWorkers {
   measureBestCase(): Promise<BestCaseCost | undefined>;
   /** Measures what the lock costs in long use, on the first worker. */
   measureLongUse(): Promise<LongUse | undefined>;
-  /** Counts the timers, listeners and connections that the first worker's lock leaks. */
-  countLeaks(): Promise<ResourceLeakCounts>;
   /** Runs a phase of the latency benchmark on all workers. */
   timeCalls(schedule: LockCallSchedule): Promise<TimedLockCycle[]>;
   /** Runs a phase of the throughput benchmark, with one result for each worker. */
@@ -557,7 +552,6 @@ export function createRoundWorkers({ count, assign, startProcess }: RoundWorkers
     timePings: async (schedule) => (await processOf(1).timePings?.(schedule)) ?? [],
     measureBestCase: async () => await processOf(1).measureBestCase?.(),
     measureLongUse: async () => await processOf(1).measureLongUse?.(),
-    countLeaks: async () => await processOf(1).countLeaks?.(),
     async timeCalls(schedule) {
       return (await Promise.all(processes.flatMap((process) => process.timeCalls?.(schedule) ?? []))).flat();
     },

@@ -92,6 +92,12 @@ export function createLockNameReader(templates: readonly KeyTemplate[], node: nu
   };
 }
 
+/** Creates a function that tells whether a Redis key is one that the lock declares as a counter. */
+export const createCounterTest =
+  (templates: readonly KeyTemplate[]) =>
+  (physicalKey: string): boolean =>
+    templates.some((template) => template.role === "counter" && fits(template, physicalKey));
+
 const lengthOf = ({ before, after }: KeyTemplate) => before.length + after.length;
 
 function fits({ before, after }: KeyTemplate, physicalKey: string): boolean {

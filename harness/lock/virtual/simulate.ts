@@ -20,6 +20,7 @@ import { type ConnectQueueProducer, listArmRounds, loadQueueProducer } from "../
 import { sentinelAddress } from "../run/run-servers.ts";
 import { hasOnlyWorkloadCommands, type ServerCounters } from "../run/server-counters.ts";
 import { createRoundWorkers } from "../run/worker-process.ts";
+import { KEY_PREFIX } from "./direct-calls.ts";
 import { SimulatedEffectLog } from "./effect-log.ts";
 import { SimulatedQueue, usesSimulatedQueue } from "./queue.ts";
 import { traceSimulatedRedisServers } from "./trace.ts";
@@ -100,8 +101,6 @@ async function runInVirtualTime(options: RoundWithQueue, onEvent: OnEvent): Prom
 }
 
 type OnEvent = (event: HistoryEvent) => void;
-
-const KEY_PREFIX = "holdfast:simulation:";
 
 async function runRound(
   { plan, round, arm, seed, startProcess, connectProducer }: RoundWithQueue,

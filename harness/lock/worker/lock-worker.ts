@@ -31,11 +31,9 @@ import type { BestCaseCost, LongUse } from "../../results/lock-schema.ts";
 import { allowRunServer } from "../../sandbox/current.ts";
 import { measureBestCase } from "../benchmark/best-case.ts";
 import type { LockCallCounts } from "../benchmark/count-calls.ts";
-import type { ResourceLeakCounts } from "../benchmark/leaks.ts";
 import { measureLongUse } from "../benchmark/long-use.ts";
 import {
   type BenchmarkCaller,
-  countWorkerLeaks,
   createPingOnlyLockStub,
   type LockCallSchedule,
   type TimedLockCycle,
@@ -254,10 +252,6 @@ export class LockWorker {
   measureLongUse(): Promise<LongUse> {
     const worker = this.connectedWorker();
     return measureLongUse(worker, connectAsReference(worker.assignment));
-  }
-
-  countLeaks(): Promise<ResourceLeakCounts> {
-    return countWorkerLeaks(this.connectedWorker());
   }
 
   async timeJobs(schedule: TimeSliceSchedule): Promise<TimedJobs> {

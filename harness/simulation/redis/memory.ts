@@ -73,7 +73,7 @@ export class Memory {
       const sizes = this.#bytes[db]!;
       for (const key of keys) {
         const entry = this.#databases[db]!.stored.get(key);
-        const bytes = entry ? KEY_BYTES + key.length + estimateBytes(entry.value) : 0;
+        const bytes = entry ? estimateBytes(key, entry.value) : 0;
         this.#usedBytes += bytes - (sizes.get(key) ?? 0);
         if (entry) sizes.set(key, bytes);
         else sizes.delete(key);
@@ -84,7 +84,10 @@ export class Memory {
   }
 }
 
-function estimateBytes(value: Value): number {
+/** The approximate memory that a key takes in Redis. */
+export const estimateBytes = (key: string, value: Value): number => KEY_BYTES + key.length + estimateValueBytes(value);
+
+function estimateValueBytes(value: Value): number {
   if (typeof value === "string") return value.length;
   let bytes = 0;
   for (const item of listItems(value)) bytes += ITEM_BYTES + item.length;

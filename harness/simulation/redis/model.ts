@@ -318,6 +318,11 @@ export class RedisModel {
     );
   }
 
+  /** Lists the channels and patterns of all clients' subscriptions. */
+  listSubscriptions(): string[] {
+    return [...this.#clients].flatMap((client) => [...client.channels, ...client.patterns, ...client.shardChannels]);
+  }
+
   /** Yields every key of every database, with its value and expiry, so that tests can compare them. */
   *entries(): Generator<{ db: number; key: string; entry: StoredEntry }> {
     for (const [db, database] of this.#databases.entries())

@@ -76,6 +76,7 @@ export function replaceTimers(): void {
       [],
       true,
     );
+    announced(timer, ticks);
     if (!ref) timer.unref();
     const abort = () => wake();
     signal?.addEventListener("abort", abort);
@@ -116,7 +117,7 @@ export function replaceTimers(): void {
 }
 
 function announced(timer: Timeout, starter: Callee): Timeout {
-  currentSimulation().time.onTimer?.(timer._idleTimeout, starter);
+  currentSimulation().time.onTimer?.(timer._idleTimeout, starter, timer);
   return timer;
 }
 

@@ -69,7 +69,7 @@ export class VirtualTime {
    */
   onSchedule: (() => void) | undefined;
   /** Called when code sets a timer, with the delay and the API that was used, such as `setTimeout`. */
-  onTimer: ((ms: number, starter: Callee) => void) | undefined;
+  onTimer: ((ms: number, starter: Callee, timer: { readonly _destroyed: boolean }) => void) | undefined;
   /** How many events have begun. */
   eventsRun = 0;
   /**

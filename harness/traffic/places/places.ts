@@ -10,7 +10,7 @@ import type { StackFrame } from "../../results/common-schema.ts";
 // Resolves stack frames to source locations ("places"), written as `file:line`. Holdfast's loader preserves line
 // numbers, so only files that the user compiled need source maps.
 
-const HOLDFAST_FILE = /[/\\]dist[/\\](chunks|harness)[/\\]/;
+const HOLDFAST_FILE = /[/\\]dist[/\\](chunks|harness)[/\\]|[/\\]\.guard\.cjs$/;
 const PACKAGE = /.*[/\\]node_modules[/\\](?!holdfast[/\\]dist[/\\]workloads)((?:@[^/\\]+[/\\])?[^/\\]+)/;
 /**
  * Matches Prisma's runtime files, so that they count as library code. Prisma copies them beside its generated client,

@@ -1,0 +1,152 @@
+// The leak test. A leak never ends by itself, and grows with the number of calls. So the test repeats each kind of call
+// in a simulation of its own, and counts what is left after an idle period. If a count has risen, it doubles the calls
+// until the count stops rising, as that of a pool or a cache does, or exceeds any usual bound.
+import type { CallKind, KeptKeys, Leak, LeakTest } from "../../results/leak-schema.ts";
+import { CALLS_OF_KIND } from "../../results/leak-texts.ts";
+import { BrokenCallsError, type CalledLock, type DirectCalls, withDirectCalls } from "../virtual/direct-calls.ts";
+import type { WaitBehavior } from "../waiters/observe-wait.ts";
+import { Census } from "./census.ts";
+import type { ResourceCount } from "./count.ts";
+import { listSteps, type Step } from "./steps.ts";
+import { LARGEST_BOUND } from "./terms.ts";
+
+/** These calls create what a lock needs only once, such as a subscriber's connection. */
+const WARM_UP_CALLS = 20;
+/** The work, in simulated events, for the first count and for all counts of one kind of call. */
+const MAX_EVENTS = { first: 60_000, inAll: 1_500_000 };
+/** More calls are pointless once the run has failed, and the leak would fill this process. */
+const MAX_LEAKED = 4_000;
+/** A step that takes another path so often in a row does not apply to this lock. */
+const MAX_MISSES = 5;
+const PRUNE_EVERY_STEPS = 1_000;
+
+type Counts = ReadonlyMap<string, ResourceCount>;
+
+export type LeakFindings = Omit<LeakTest, "arm" | "callsPerMinute">;
+
+export async function findLeaks(subject: CalledLock, behavior: WaitBehavior): Promise<LeakFindings> {
+  const all: LeakFindings = { calls: 0, found: [], kept: [], gaps: [] };
+  for (const [kind, step, firstCalls] of listSteps(behavior)) {
+    const test = new RepeatedCalls(kind, step, all);
+    try {
+      await withDirectCalls(subject, kind === "wait" || kind === "refusal" ? 2 : 1, (calls) =>
+        test.run(calls, firstCalls),
+      );
+    } catch (error) {
+      if (!(error instanceof BrokenCallsError)) throw error;
+      // What breaks the first calls is no matter of long use. The other checks report it.
+      if (test.done <= WARM_UP_CALLS / 2) all.gaps.push(`${CALLS_OF_KIND[kind]}, because ${error.message}`);
+      else all.doubt ??= `After ${test.done} ${CALLS_OF_KIND[kind]}, ${error.message}`;
+    } finally {
+      test.census?.[Symbol.dispose]();
+    }
+    all.calls += test.done;
+  }
+  return all;
+}
+
+/** The test of one kind of call. It adds what it finds to the findings of the earlier kinds. */
+class RepeatedCalls {
+  census: Census | undefined;
+  /** How many calls have taken the intended path. */
+  done = 0;
+  private readonly kind: CallKind;
+  private readonly step: Step;
+  private readonly all: LeakFindings;
+  private calls!: DirectCalls;
+
+  constructor(kind: CallKind, step: Step, all: LeakFindings) {
+    this.kind = kind;
+    this.step = step;
+    this.all = all;
+  }
+
+  async run(calls: DirectCalls, firstCalls: number): Promise<void> {
+    this.calls = calls;
+    const census = new Census(calls);
+    this.census = census;
+    await this.repeat(WARM_UP_CALLS, MAX_EVENTS.first);
+    if (this.done === 0) return;
+    const kept = await this.listKept();
+    const [warm, warmCalls] = [await this.count(), this.done];
+    await this.repeat(firstCalls, calls.events + MAX_EVENTS.first);
+    const first = await this.count();
+    const suspects = this.listRisen([...first.keys()], warm, first);
+    if (suspects.length > 0) await this.confirm(suspects, first, warm, warmCalls);
+    this.all.kept.push(...kept);
+    this.all.longestTimerMs = Math.max(this.all.longestTimerMs ?? 0, census.longestFiniteTimerMs);
+  }
+
+  /** Doubles the calls until each suspect has stopped rising, or is a leak. */
+  private async confirm(ids: readonly string[], first: Counts, warm: Counts, warmCalls: number): Promise<void> {
+    let [suspects, before] = [ids, first];
+    for (let doubling = 1; suspects.length > 0; doubling += 1) {
+      const repeat = () => this.repeat(this.planMoreCalls(suspects, before), this.calls.events + MAX_EVENTS.inAll / 2);
+      await (doubling === 1 ? this.census!.resources.trace(repeat) : repeat());
+      const now = await this.count();
+      const isOverBudget = this.calls.events > MAX_EVENTS.inAll / 2;
+      const isLast = doubling > 1 && (isOverBudget || [...now.values()].some(({ count }) => count > MAX_LEAKED));
+      const risen = this.listRisen(suspects, before, now);
+      const leaks = risen.filter((id) => isLast || now.get(id)!.count > LARGEST_BOUND);
+      for (const id of leaks) this.report(now.get(id)!, warm.get(id)?.count ?? 0, this.done - warmCalls);
+      [suspects, before] = [risen.filter((id) => !leaks.includes(id)), now];
+    }
+  }
+
+  /** Twice as many calls as before, or just enough for a steady leak to exceed the bound. */
+  private planMoreCalls(ids: readonly string[], counts: Counts): number {
+    const smallest = Math.min(...ids.map((id) => counts.get(id)!.count));
+    return Math.ceil(this.done * Math.min(1, Math.max(0.1, (1.05 * LARGEST_BOUND) / smallest - 1)));
+  }
+
+  private listRisen(ids: readonly string[], before: Counts, now: Counts): string[] {
+    return ids.filter((id) => {
+      const counted = now.get(id);
+      return counted && counted.count > (before.get(id)?.count ?? 0) && !this.isReported(counted);
+    });
+  }
+
+  private isReported(counted: ResourceCount): boolean {
+    if (this.all.found.length === 0) return false;
+    const { what, command } = counted.describe();
+    return this.all.found.some((leak) => leak.what === what && leak.command === command);
+  }
+
+  private report(counted: ResourceCount, countBefore: number, calls: number): void {
+    if (this.isReported(counted)) return;
+    const grewBy = counted.count - countBefore;
+    const { resource } = counted;
+    const leak: Leak = { resource, ...counted.describe(), kind: this.kind, perCall: grewBy / calls, grewBy, calls };
+    this.all.found.push(leak);
+  }
+
+  private async listKept(): Promise<KeptKeys[]> {
+    if (this.kind !== "success") return [];
+    // Helper keys that expire within a second cost nothing.
+    await this.calls.waitExactly(1_000);
+    return this.census!.stored.listKept(this.done);
+  }
+
+  private async count(): Promise<Counts> {
+    const counts = await this.census!.count();
+    if (this.census!.grantedAtLastCount === 0) throw new BrokenCallsError("the lock no longer granted a free key");
+    // Each count makes successful calls of its own.
+    if (this.kind === "success") this.done += this.census!.grantedAtLastCount;
+    return counts;
+  }
+
+  /** Makes this many further calls, or fewer if the simulation reaches `untilEvents` first. */
+  private async repeat(count: number, untilEvents: number): Promise<void> {
+    const goal = this.done + count;
+    for (let [steps, misses] = [1, 0]; this.done < goal && misses < MAX_MISSES; steps += 1) {
+      if (this.calls.events > untilEvents) return;
+      this.calls.beginStep();
+      const taken = await this.step(this.calls);
+      this.done += taken;
+      misses = taken === 0 ? misses + 1 : 0;
+      // A rate limiter or a circuit breaker needs a pause.
+      if (taken === 0) await this.calls.skipTime(60_000);
+      if (steps % PRUNE_EVERY_STEPS === 0) this.census!.resources.prune();
+    }
+  }
+}

@@ -1,0 +1,87 @@
+// Turns the stored leak tests and waiters' figures into findings and properties.
+import type { Finding } from "../../contracts/check.ts";
+import { formatNanoseconds } from "../../core/words.ts";
+import { findingTag, toSentence } from "../../results/causes.ts";
+import type { SourceExcerpt } from "../../results/common-schema.ts";
+import { LONG_USE_CLASSES } from "../../results/leak-classes.ts";
+import type { LeakTest, WaiterFigures } from "../../results/leak-schema.ts";
+import { describeLeak } from "../../results/leak-texts.ts";
+import { decidePassedOrUntested } from "../../verdict/evidence.ts";
+import type { Property } from "../../verdict/property.ts";
+import { provenCause } from "../checks/checker.ts";
+import { progressChecker } from "../checks/progress.ts";
+import { NO_LEAK } from "./terms.ts";
+
+type LongUseFinding = Finding & { property: string; evidence: []; sources?: SourceExcerpt[] | undefined };
+
+export interface JudgedLongUse {
+  findings: LongUseFinding[];
+  properties: Property[];
+  leftOut: string[];
+}
+
+export function judgeLongUse(leaks: readonly LeakTest[], waiters: readonly WaiterFigures[]): JudgedLongUse {
+  const findings = [...leaks.flatMap(listLeakFindings), ...waiters.flatMap(listLostWakeUp)];
+  return {
+    findings,
+    properties: [...leaks.flatMap(listUnviolated), ...findings.map(toViolation)],
+    leftOut: leaks.flatMap(({ gaps }) => gaps.map((gap) => `leaks of ${gap}`)),
+  };
+}
+
+function makeFinding(tag: keyof typeof LONG_USE_CLASSES, arm: string, property: string, message: string) {
+  const [check = "", kind = ""] = tag.split(": ");
+  const { why, fix } = LONG_USE_CLASSES[tag];
+  const diagnosis = provenCause(why, fix);
+  return {
+    arm,
+    check,
+    class: kind,
+    property,
+    message,
+    diagnosis,
+    kind: "violation",
+    count: 1,
+    evidence: [],
+  } satisfies LongUseFinding;
+}
+
+function listLeakFindings({ arm, found, callsPerMinute }: LeakTest): LongUseFinding[] {
+  return [...Map.groupBy(found, ({ resource }) => resource)].map(([resource, leaks]) => {
+    const message = leaks.map((leak) => describeLeak(leak, callsPerMinute)).join(" ");
+    const sources = leaks.flatMap(({ source }) => source ?? []);
+    const finding = makeFinding(`hygiene: leaked ${resource}`, arm, NO_LEAK, message);
+    return sources.length > 0 ? { ...finding, sources } : finding;
+  });
+}
+
+function listLostWakeUp({ arm, lostWakeUp }: WaiterFigures): LongUseFinding[] {
+  if (!lostWakeUp) return [];
+  const { command, sleptMs, hasGivenUp, situation } = lostWakeUp;
+  const when =
+    situation === "race"
+      ? "The key was released just after a waiter had asked for it"
+      : "Several callers waited for one key";
+  const end = hasGivenUp ? "and then gave up" : "until the TTL would have ended";
+  const message = `${when}. A waiter that had sent ${command} slept for ${formatNanoseconds(sleptMs * 1e6)} beside the free key, ${end}.`;
+  return [makeFinding("liveness: lost wake-up", arm, progressChecker.property, message)];
+}
+
+function listUnviolated({ arm, calls, doubt, inLongRun = [] }: LeakTest): Property[] {
+  const named = { arm, name: NO_LEAK };
+  if (doubt !== undefined) {
+    const message = `${toSentence(doubt)} Look for a leak of pool slots, or for a flag that stays set.`;
+    return [{ ...named, state: "not tested", message }];
+  }
+  // A lock that the simulation could not call has only gaps.
+  if (calls === 0 && inLongRun.length === 0) return [];
+  return [decidePassedOrUntested(named, { claim: "lock: no leak", evidence: { "counts after calls": true } })];
+}
+
+/** These findings need no fault, and have no other cause. So accepting one covers both commands that test locks. */
+function toViolation(finding: LongUseFinding): Property {
+  const { arm, property: name, message } = finding;
+  const kind = findingTag(finding);
+  const incidents = [{ kind, causes: [kind], faults: [], message }];
+  return { arm, name, state: "violated", message, findings: [kind], incidents };
+}

@@ -1,0 +1,145 @@
+// Counts what a lock leaves in the simulated Redis: keys without a TTL, their members, subscriptions and scripts.
+import type { KeptKeys } from "../../results/leak-schema.ts";
+import { NEVER, type StoredEntry, type Value } from "../../simulation/redis/keyspace.ts";
+import { estimateBytes } from "../../simulation/redis/memory.ts";
+import type { CommandLine } from "../../simulation/redis/model.ts";
+import { Stream } from "../../simulation/redis/stream.ts";
+import { mean } from "../../statistics/quantiles.ts";
+import { lockName } from "../plan/lock-name.ts";
+import { createCounterTest, inferKeyTemplates } from "../trace/key-templates.ts";
+import { type DirectCalls, KEY_PREFIX } from "../virtual/direct-calls.ts";
+import { findMostFrequent, type ResourceCount } from "./count.ts";
+
+/** A key, with the last command that changed it. */
+interface StoredKey {
+  key: string;
+  entry: StoredEntry;
+  command: string;
+  /** The address of the worker that sent the command. */
+  sender: string;
+  /** True if the key counts upwards, as one for fencing tokens does. It must outlive every lease. */
+  isCounter: boolean;
+  wasDecremented: boolean;
+}
+
+const INCREMENT = /^(H|Z)?INCR/;
+const NAME = new RegExp(`${RegExp.escape(lockName("k"))}\\d+`, "g");
+
+/** Replaces the lock's name and any id in a key with `*`. */
+const toPattern = (key: string): string =>
+  key
+    .replaceAll(KEY_PREFIX, "")
+    .replace(NAME, "*")
+    .replace(/[\w-]*\d[\w-]*|[\w-]{21,}/g, "*");
+
+const findPattern = (keys: readonly string[]): string => findMostFrequent(keys.slice(-100).map(toPattern)) ?? "";
+
+const meanBytes = (keys: readonly StoredKey[]): number =>
+  Math.round(mean(keys.map(({ key, entry }) => estimateBytes(key, entry.value))) ?? 0);
+
+function countMembers(value: Exclude<Value, string>): number {
+  if (value instanceof Stream) return value.entries.length;
+  return Array.isArray(value) ? value.length : value.size;
+}
+
+/** Watches the first server. A lock on several servers writes the same to each. */
+export class StoredItems {
+  private readonly calls: DirectCalls;
+  private readonly keys = new Map<string, StoredKey>();
+  private readonly scripts = new Set<string>();
+  private readonly isDeclaredCounter: (key: string) => boolean;
+  private running: CommandLine | undefined;
+
+  constructor(calls: DirectCalls) {
+    this.calls = calls;
+    this.isDeclaredCounter = createCounterTest(inferKeyTemplates(calls.callers[0]!.lock) ?? []);
+    calls.onCommand = (line) => {
+      this.running = line;
+      const [command, subcommand, script = ""] = line.words;
+      if (command?.toUpperCase() === "SCRIPT" && subcommand?.toUpperCase() === "LOAD") this.scripts.add(script);
+    };
+    calls.servers[0]!.model.onChange = (change) => {
+      if ("key" in change) this.noteChange(`${change.db} ${change.key}`, change.key, change.entry);
+    };
+  }
+
+  count(): ResourceCount[] {
+    const leftovers = this.listLiveKeys().filter(({ entry, isCounter }) => entry.expiresAtMs === NEVER && !isCounter);
+    const byWriter = Map.groupBy(leftovers, ({ command, sender }) => `${command} from ${sender}`);
+    return [
+      ...[...byWriter].map(([writer, keys]) => countKeys(writer, keys)),
+      ...leftovers.flatMap(countMembersOf),
+      this.countSubscriptions(),
+      {
+        id: "scripts",
+        resource: "keys",
+        count: this.scripts.size,
+        describe: () => ({
+          what: "scripts",
+          command: "SCRIPT LOAD",
+          bytes: Math.round(mean([...this.scripts].map(({ length }) => length)) ?? 0),
+        }),
+      },
+    ];
+  }
+
+  /** The counters and the keys with a TTL that exist now, if the calls so far left more than a few. */
+  listKept(callCount: number): KeptKeys[] {
+    const nowMs = this.calls.servers[0]!.process.wallMs();
+    const kept = this.listLiveKeys().filter(({ entry, isCounter }) => isCounter || entry.expiresAtMs !== NEVER);
+    return [...Map.groupBy(kept, ({ key }) => toPattern(key))]
+      .filter(([, keys]) => keys.length >= callCount / 10)
+      .map(([pattern, keys]) => {
+        const { expiresAtMs } = keys.at(-1)!.entry;
+        const ttlMs = expiresAtMs === NEVER ? undefined : expiresAtMs - nowMs;
+        return { pattern, perCall: keys.length / callCount, bytes: meanBytes(keys), ttlMs };
+      });
+  }
+
+  private noteChange(id: string, key: string, entry: StoredEntry | undefined): void {
+    if (!entry) return void this.keys.delete(id);
+    const { words = [], sender = "" } = this.running ?? {};
+    const command = String(words[0]).toUpperCase();
+    const isIncrement = INCREMENT.test(command);
+    const wasDecremented =
+      this.keys.get(id)?.wasDecremented ||
+      command.startsWith("DECR") ||
+      (isIncrement && words.slice(2).some((word) => Number(word) < 0));
+    const isCounter = (isIncrement && !wasDecremented) || this.isDeclaredCounter(key);
+    this.keys.set(id, { key, entry, command, sender: sender.replace(/:\d+$/, ""), isCounter, wasDecremented });
+  }
+
+  private listLiveKeys(): StoredKey[] {
+    const nowMs = this.calls.servers[0]!.process.wallMs();
+    for (const [id, { entry }] of this.keys) if (entry.expiresAtMs < nowMs) this.keys.delete(id);
+    return [...this.keys.values()];
+  }
+
+  private countSubscriptions(): ResourceCount {
+    const channels = this.calls.servers[0]!.model.listSubscriptions();
+    const describe = () => ({ what: "subscriptions" as const, command: `SUBSCRIBE ${findPattern(channels)}` });
+    return { id: "subscriptions", resource: "listeners", count: channels.length, describe };
+  }
+}
+
+const countKeys = (writer: string, keys: readonly StoredKey[]): ResourceCount => ({
+  id: `keys of ${writer}`,
+  resource: "keys",
+  count: keys.length,
+  describe: () => ({
+    what: "keys",
+    command: `${keys[0]!.command} ${findPattern(keys.map(({ key }) => key))}`,
+    bytes: meanBytes(keys),
+  }),
+});
+
+function countMembersOf({ key, command, entry: { value } }: StoredKey): ResourceCount[] {
+  if (typeof value === "string") return [];
+  const count = countMembers(value);
+  const describe = () => ({
+    what: "members" as const,
+    command: `${command} ${toPattern(key)}`,
+    bytes: Math.round(estimateBytes(key, value) / count),
+  });
+  return [{ id: `members of ${key}`, resource: "keys", count, describe }];
+}
