@@ -27,7 +27,7 @@ function describeRootCause(findings: readonly Finding[]): FailureCause {
   const { root, told, explanation } = cause;
   const mistake = textOfFinding(root)?.title;
   if (mistake === undefined || root.check === "exclusion") return cause;
-  if (told === root) return { ...cause, title: mistake };
+  if (told === root) return { ...cause, title: root.title ?? mistake };
   const isLinkUnproven = told.diagnosis?.isObservation && !root.diagnosis?.isObservation;
   // A violation that merely came before the other findings is shown by itself, because they may be due to another
   // defect.

@@ -41,7 +41,19 @@ function findUnfinishedRelease(round: LockRound, hold: LockHold): LockHold | und
     );
 }
 
+/** Whether a release's last command was refused with NOSCRIPT. Only a run that explains its findings has replies. */
+export function endsWithNoScript(round: LockRound, hold: LockHold): boolean {
+  const { detail } = (listReleaseCommands(round, hold).at(-1) as HistoryEvent | undefined) ?? {};
+  return String(detail?.reply).startsWith("NOSCRIPT");
+}
+
+export const IGNORED_NOSCRIPT = provenCause(
+  "Redis had lost its scripts, as it does in a restart or a failover, and answered NOSCRIPT. The release did not send its script again.",
+  "When EVALSHA fails with NOSCRIPT, send the whole script with EVAL, and use that reply. No error handler may swallow NOSCRIPT before that.",
+);
+
 export function diagnoseIneffectiveRelease(round: LockRound, hold: LockHold, entry: KeyLifetime): Diagnosis {
+  if (endsWithNoScript(round, hold)) return IGNORED_NOSCRIPT;
   const sent = listReleaseCommands(round, hold);
   const last = sent.at(-1);
   const previous = findUnfinishedRelease(round, hold);

@@ -89,6 +89,9 @@ export function* targetedSchedules(holder: FirstLockHolder, schedule: Schedule, 
   const { longestTtlMs: leaseMs } = holder;
   if (renewal !== "auto" && leaseMs > JUST_OVER_TTL_MS && leaseMs <= MAX_SIMULATED_WAIT_MS)
     yield { ...withOverdueJob(schedule, leaseMs), roundMs: leaseMs + ROUND_MS };
+  // Redis forgets its scripts between two jobs of one worker, which may have loaded them only at its first release.
+  const flush: Fault = { name: "redis-script-flush", when: faultStartAt(150) };
+  yield { ...schedule, workers: 1, jobs: [0, 300, 450].map((atMs) => jobAt(atMs, 50)), faults: [flush] };
   if (fencing === "none") {
     // Test that the lock is released after a job throws. Locks with fencing tokens are skipped, because their test job
     // cannot throw.

@@ -9,6 +9,7 @@ import { findingTag, isProvenCause } from "../../results/causes.ts";
 import { provenCause } from "../checks/checker.ts";
 import { faultEventsIn } from "../checks/evidence.ts";
 import { listCommandsHitByFault } from "../checks/fault-hits.ts";
+import { endsWithNoScript, IGNORED_NOSCRIPT } from "../checks/ineffective-release.ts";
 import type { LockRound } from "../checks/round.ts";
 import { faultStartAt } from "./faults.ts";
 import {
@@ -18,8 +19,9 @@ import {
   listLockCycles,
   outlastsLease,
 } from "./leftovers.ts";
+import { LockCallSiteRecorder } from "./lock-calls.ts";
 import type { ExecutedSchedule, SchedulePlayer } from "./play.ts";
-import type { Schedule } from "./schedule.ts";
+import { jobAt, type Schedule } from "./schedule.ts";
 
 /**
  * The lock properties whose violations are diagnosed by rerunning without a leftover key or with a restarted worker.
@@ -44,7 +46,10 @@ export async function diagnoseByRerunning(
   const explained = new Map<string | undefined, Finding>();
   for (const finding of [...played.findings, ...played.warnings]) {
     if (finding.inherent || finding.causedBy || !CURABLE.includes(finding.property ?? "")) continue;
-    const cured = (await removeLeftovers(finding, experiment)) ?? (await restartWorker(finding, experiment));
+    const cured =
+      (await repeatReleases(finding, experiment)) ??
+      (await removeLeftovers(finding, experiment)) ??
+      (await restartWorker(finding, experiment));
     if (cured) explained.set(findingTag(finding), cured);
   }
   function explain(finding: Finding): Finding {
@@ -63,6 +68,36 @@ const isCured = (finding: Finding, { findings, warnings }: ExecutedSchedule): bo
 
 const describePlace = (place: unknown): string =>
   typeof place === "string" ? ` at ${relative(process.cwd(), place)}` : "";
+
+/** How many further jobs each worker gets, to see whether a failure of its release lasts. */
+const LATER_JOBS = 3;
+
+/** Tests whether a release that was refused with NOSCRIPT ever works again, by giving each worker further jobs. */
+async function repeatReleases(finding: Finding, { schedule, played, play }: Experiment): Promise<Finding | undefined> {
+  if (finding.diagnosis?.cause !== IGNORED_NOSCRIPT.cause) return undefined;
+  const { roundMs } = played.round.plan;
+  // Each key may stay until it expires, so the jobs are more than a lease apart.
+  const gapMs = 2 * played.round.ttlMs;
+  const jobs = Array.from({ length: LATER_JOBS * schedule.workers }, (_, at) =>
+    jobAt(roundMs + at * gapMs, 1, `later${at}`),
+  );
+  const longer = { ...schedule, jobs: [...schedule.jobs, ...jobs], roundMs: roundMs + jobs.length * gapMs };
+  const round = (await play(longer, { calls: new LockCallSiteRecorder() }))?.round;
+  const first = round?.holds.find((hold) => endsWithNoScript(round, hold));
+  if (!round || !first) return undefined;
+  const { worker, incarnation } = first.execution;
+  const later = round.holds.filter(
+    ({ execution, startNs }) =>
+      execution.worker === worker && execution.incarnation === incarnation && startNs > first.endNs,
+  );
+  if (later.length < 2 || !later.every((hold) => endsWithNoScript(round, hold))) return undefined;
+  const lasting = `When Holdfast added more jobs, all ${later.length} later releases of worker ${worker} failed in the same way.`;
+  return {
+    ...finding,
+    title: "After Redis has lost its scripts, every release fails",
+    diagnosis: { ...IGNORED_NOSCRIPT, cause: `${IGNORED_NOSCRIPT.cause} ${lasting}` },
+  };
+}
 
 async function removeLeftovers(finding: Finding, { schedule, played, play }: Experiment): Promise<Finding | undefined> {
   const { round, leftovers } = played;
