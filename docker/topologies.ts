@@ -1,11 +1,10 @@
 // The compose files of the topologies, from the same facts as the local ones: how many servers there are and their
 // directives. `node docker/write.ts` writes them; a test holds the stored files against what comes out here.
 import { stringify } from "yaml";
+import { REDIS_IMAGE } from "../harness/redis/container.ts";
 import { serverConfig } from "../harness/redis/server-process.ts";
 import { type TopologyShape, topologies } from "../harness/redis/topologies/shapes.ts";
 
-/** The version of the image that servers run. */
-export const REDIS_IMAGE = "docker.io/library/redis:7.2";
 const PORT = 6379;
 /** Where this machine finds `node:1`; the others follow. */
 const FIRST_PUBLISHED = 7001;
@@ -63,7 +62,7 @@ const waitFor = (names: readonly string[]): Service =>
 /** A server with the directives that a local one gets. */
 function server(number: number, isReplica: boolean): Service {
   const config = serverConfig({
-    version: "7.2.0",
+    version: "8.0.0",
     port: PORT,
     folder: "/data",
     persistence: "none",

@@ -5,7 +5,7 @@
 name: holdfast-agents
 services:
   queue:
-    image: docker.io/library/redis:7.2
+    image: docker.io/library/redis:8
     command: ["redis-server", "--save", "", "--maxmemory-policy", "noeviction", "--protected-mode", "no"]
     user: redis
     read_only: true

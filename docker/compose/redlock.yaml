@@ -5,7 +5,7 @@
 name: holdfast-redlock
 services:
   node-1:
-    image: docker.io/library/redis:7.2
+    image: docker.io/library/redis:8
     environment:
       REDIS_CONF: |
         port 6379
@@ -42,7 +42,7 @@ services:
       timeout: 2s
       retries: 30
   node-2:
-    image: docker.io/library/redis:7.2
+    image: docker.io/library/redis:8
     environment:
       REDIS_CONF: |
         port 6379
@@ -79,7 +79,7 @@ services:
       timeout: 2s
       retries: 30
   node-3:
-    image: docker.io/library/redis:7.2
+    image: docker.io/library/redis:8
     environment:
       REDIS_CONF: |
         port 6379
@@ -116,7 +116,7 @@ services:
       timeout: 2s
       retries: 30
   node-4:
-    image: docker.io/library/redis:7.2
+    image: docker.io/library/redis:8
     environment:
       REDIS_CONF: |
         port 6379
@@ -153,7 +153,7 @@ services:
       timeout: 2s
       retries: 30
   node-5:
-    image: docker.io/library/redis:7.2
+    image: docker.io/library/redis:8
     environment:
       REDIS_CONF: |
         port 6379

@@ -5,7 +5,7 @@
 name: holdfast-replicated
 services:
   node-1:
-    image: docker.io/library/redis:7.2
+    image: docker.io/library/redis:8
     environment:
       REDIS_CONF: |
         port 6379
@@ -42,7 +42,7 @@ services:
       timeout: 2s
       retries: 30
   node-2:
-    image: docker.io/library/redis:7.2
+    image: docker.io/library/redis:8
     environment:
       REDIS_CONF: |
         port 6379

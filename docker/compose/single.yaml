@@ -5,7 +5,7 @@
 name: holdfast-single
 services:
   node-1:
-    image: docker.io/library/redis:7.2
+    image: docker.io/library/redis:8
     environment:
       REDIS_CONF: |
         port 6379

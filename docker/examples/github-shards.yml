@@ -29,7 +29,7 @@ jobs:
       - uses: actions/setup-node@v7
         with: { node-version: 26, cache: npm }
       - run: npm ci
-      - uses: actions/download-artifact@v7
+      - uses: actions/download-artifact@v8
         with: { path: parts, pattern: part-* }
       - run: npx --no-install harness merge parts --reporter terminal,html,markdown,github
       - uses: actions/upload-artifact@v7

@@ -10,7 +10,8 @@ import {
 } from "./find-system.ts";
 
 const ENGINES = ["docker", "podman"] as const;
-const IMAGE = "docker.io/library/redis:7.2";
+/** The newest release of the current major version. */
+export const REDIS_IMAGE = "docker.io/library/redis:8";
 const ANSWER_TIMEOUT_MS = 5_000;
 const PULL_TIMEOUT_MS = 300_000;
 
@@ -42,8 +43,11 @@ export function containerArguments(run: ContainerRun): string[] {
     ...(user === undefined ? [] : ["--user", user]),
     ...(folder === undefined ? [] : ["--volume", `${folder}:${folder}`, "--workdir", folder]),
     ...Object.entries(env).flatMap(([key, value]) => ["--env", `${key}=${value}`]),
+    // The image's own entry point would load its modules, which a server on this machine does not have either.
+    "--entrypoint",
+    program[0]!,
     container.image,
-    ...program,
+    ...program.slice(1),
   ];
 }
 
@@ -69,10 +73,10 @@ export async function findContainer(
     }
     const container: RedisContainer = {
       engine,
-      image: IMAGE,
+      image: REDIS_IMAGE,
       network: system.platform === "linux" ? "host" : "published",
     };
-    onProgress(`Using ${name} with the image ${IMAGE} (pulled now if it is missing)`);
+    onProgress(`Using ${name} with the image ${REDIS_IMAGE} (pulled now if it is missing)`);
     const version = await imageVersion(system, container);
     if (typeof version === "string") reasons.push(`${name}: ${version}`);
     else return { how: "container", ...version, ...writeWrappers(system, container, cache), env: {}, container };

@@ -139,7 +139,7 @@ const WAYS_TO_GET_REDIS = [
   "Alpine:          sudo apk add redis",
   "macOS:           brew install redis",
   "Without root:    conda create --prefix ./redis --channel conda-forge redis-server    then add --redis-bin ./redis/bin",
-  "Docker:          docker run --rm --detach --publish 127.0.0.1:6379:6379 redis:7.2    then add --redis redis://127.0.0.1:6379",
+  "Docker:          docker run --rm --detach --publish 127.0.0.1:6379:6379 redis:8    then add --redis redis://127.0.0.1:6379",
 ] as const;
 
 /** @param tried the reason for each unsuccessful lookup */

@@ -19,13 +19,13 @@ describe("containerArguments", () => {
       program: ["redis-server", "/tmp/run/node-1/redis.conf"],
     });
     expect(args.join(" ")).toBe(
-      "run --rm --interactive --name holdfast-x --network host --user 1000:1000 --volume /tmp/run/node-1:/tmp/run/node-1 --workdir /tmp/run/node-1 --env LANG=C redis:7.2 redis-server /tmp/run/node-1/redis.conf",
+      "run --rm --interactive --name holdfast-x --network host --user 1000:1000 --volume /tmp/run/node-1:/tmp/run/node-1 --workdir /tmp/run/node-1 --env LANG=C --entrypoint redis-server redis:7.2 /tmp/run/node-1/redis.conf",
     );
   });
 
   it("publishes the port on loopback only, where the engine runs in a virtual machine", () => {
     const args = containerArguments({ container: { ...container, network: "published" }, port: 20001, program: ["x"] });
-    expect(args.join(" ")).toBe("run --rm --interactive --publish 127.0.0.1:20001:20001 redis:7.2 x");
+    expect(args.join(" ")).toBe("run --rm --interactive --publish 127.0.0.1:20001:20001 --entrypoint x redis:7.2");
   });
 });
 
@@ -45,7 +45,7 @@ describe("findContainer", () => {
     const found = await findContainer(system, cache, (line) => lines.push(line));
     expect(found).toMatchObject({ how: "container", version: "7.2.5", server: join(cache, "container/redis-server") });
     const script = readFileSync(join(cache, "container/redis-cli"), "utf8");
-    expect(script).toMatch(/^#!\/bin\/sh\nexec \/usr\/bin\/podman run .* redis-cli "\$@"\n$/);
+    expect(script).toMatch(/^#!\/bin\/sh\nexec \/usr\/bin\/podman run .* --entrypoint redis-cli \S+redis:8 "\$@"\n$/);
     expect(statSync(join(cache, "container/redis-cli")).mode & 0o111).toBe(0o111);
     expect(lines[0]).toMatch(/^Using podman/);
   });

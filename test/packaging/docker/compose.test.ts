@@ -3,7 +3,8 @@ import { join, resolve } from "node:path";
 import { describe, expect, test } from "vitest";
 import { parse } from "yaml";
 import { z } from "zod";
-import { composeFiles, REDIS_IMAGE } from "../../../docker/topologies.ts";
+import { composeFiles } from "../../../docker/topologies.ts";
+import { REDIS_IMAGE } from "../../../harness/redis/container.ts";
 import { topologies } from "../../../harness/redis/topologies/shapes.ts";
 
 const docker = resolve("docker");
