@@ -8,6 +8,8 @@ import { StorageError } from "../core/storage-error.ts";
 import { makeSupervisedTempFolder, type Supervisor, startSupervisor } from "../core/supervisor/parent.ts";
 import { type FindRedisOptions, findRedis } from "../redis/find.ts";
 import type { RedisInstallation } from "../redis/find-system.ts";
+import type { RedisNodeHandle } from "../redis/node-handle.ts";
+import { readInfoField } from "../redis/server-info.ts";
 import { withFullStop } from "../results/causes.ts";
 import type { Status } from "../results/common-schema.ts";
 import { type AcceptedFinding, appliesTo, applyAcceptedFindings } from "../results/known.ts";
@@ -138,6 +140,7 @@ export class Run<Kind extends Result["kind"]> {
   #folder: RunFolder | undefined;
   #supervisor: Promise<Supervisor> | undefined;
   #redis: RedisInstallation | undefined;
+  #externalRedis: LockResult["environment"]["redis"];
   #versions: { tool: HoldfastVersionInfo; code: LockResult["environment"]["code"] } | undefined;
   #resultSoFar: ResultSoFar<Kind> | undefined;
   #progress: ProgressState | undefined;
@@ -188,6 +191,14 @@ export class Run<Kind extends Result["kind"]> {
     return this.#redis;
   }
 
+  /** Makes the result name the user's own server, instead of the one that runs Holdfast's queue and effect log. */
+  async noteExternalRedis({ admin }: Pick<RedisNodeHandle, "admin">): Promise<void> {
+    const info = await admin.info("server").catch(() => "");
+    const [valkey, redis] = [readInfoField(info, "valkey_version"), readInfoField(info, "redis_version")];
+    const version = valkey ?? redis;
+    if (version !== undefined) this.#externalRedis = { version, source: valkey ? "valkey" : "redis", how: "external" };
+  }
+
   /** A folder that is removed at the end of the run. */
   async temporaryFolder(): Promise<string> {
     return makeSupervisedTempFolder(await this.supervisor());
@@ -205,7 +216,11 @@ export class Run<Kind extends Result["kind"]> {
       durationMs: Date.now() - this.startedAt.getTime(),
       argv: [...request.argv],
       tool,
-      environment: { ...environmentFacts(this.#redis), code },
+      environment: {
+        ...environmentFacts(this.#redis),
+        ...(this.#externalRedis && { redis: this.#externalRedis }),
+        code,
+      },
     };
   }
 

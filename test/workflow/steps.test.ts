@@ -9,6 +9,9 @@ import { parse } from "yaml";
 import { readProject } from "../../harness/cli/init/project.ts";
 import { listWatchedLockFiles } from "../../harness/cli/init/watched-files.ts";
 import { makeWorkflow } from "../../harness/cli/init/workflow.ts";
+import { shellCommand } from "../../harness/core/config/option.ts";
+import { explainWhyNotComparable } from "../../reports/compare/compare.ts";
+import { lockResult } from "../fixtures/results/lock-result.ts";
 import { folderForTest, startHarness } from "../support/run-harness.ts";
 
 const lock = { id: "lock", name: "the lock", gate: "lock", nightly: [], program: "" };
@@ -79,23 +82,109 @@ test("the comparison of the CI workflow settles an unclear result in the base's 
   expect(scriptOf("Compare", lock, folderForTest())).toContain('head.html --settle "$RUNNER_TEMP"/base ');
 });
 
-test.each([
-  [1, 2, undefined],
-  [2, 3, "3"],
-  [30, 30, "30"],
-])("with %d earlier results, the nightly job keeps %d and compares %s", async (earlier, kept, compared) => {
+/** Runs the trend step after `earlier` nights, with a shell function in place of `npx`. */
+async function judgeTrend(earlier, npx, { hasResult = true } = {}) {
   const cwd = folderForTest();
   const history = join(cwd, "history/lock");
   for (const folder of [history, join(cwd, "harness-results/lock-99")]) mkdirSync(folder, { recursive: true });
   for (let night = 0; night < earlier; night++) writeFileSync(join(history, `lock-${10 + night}.json`), "");
-  writeFileSync(join(cwd, "harness-results/lock-99/result.json"), "");
-  const { steps } = parse(makeWorkflow([lock], readProject(cwd)).contents).jobs.nightly;
-  const [restore, judge, save] = steps.slice(-4);
-  expect(save.with.key.startsWith(restore.with["restore-keys"])).toBe(true);
-  const countResults = 'npx() { printf "%s\\n" "$@" | grep -c json; }\n';
-  const { stdout } = await execa("bash", ["-ec", countResults + judge.run], { cwd, env: { RUNNER_TEMP: cwd } });
+  if (hasResult) writeFileSync(join(cwd, "harness-results/lock-99/result.json"), "");
+  const script = `npx() { ${npx}; }\n${findNightlyStep(cwd, "Judge").run}`;
+  const { stdout, exitCode } = await execa("bash", ["-ec", script], { cwd, env: { RUNNER_TEMP: cwd }, reject: false });
+  return { stdout, exitCode, kept: readdirSync(history) };
+}
+
+const listNightlySteps = (cwd) => parse(makeWorkflow([lock], readProject(cwd)).contents).jobs.nightly.steps;
+const findNightlyStep = (cwd, start) =>
+  listNightlySteps(cwd).find(({ name, uses }) => (name ?? uses)?.startsWith(start));
+
+test.each([
+  [1, 2, undefined],
+  [2, 3, "3"],
+  [30, 30, "30"],
+])("with %d earlier results, the nightly job keeps %d and compares %s", async (earlier, count, compared) => {
+  const { stdout, kept } = await judgeTrend(earlier, 'printf "%s\\n" "$@" | grep -c json');
   expect(/^\d+$/.exec(stdout)?.[0]).toBe(compared);
-  expect([readdirSync(history).length, readdirSync(history).at(-1)]).toEqual([kept, "lock-99.json"]);
+  expect([kept.length, kept.at(-1)]).toEqual([count, "lock-99.json"]);
+});
+
+test("after a change of options, the nightly job begins a new history, but no other error ends the old one", async () => {
+  const refusal = explainWhyNotComparable([{ what: "regions", base: "3", head: "4", blocking: true }]);
+  expect(await judgeTrend(3, `echo '${refusal}' >&2; return 64`)).toEqual({
+    exitCode: 0,
+    stdout: expect.stringContaining("a new history of the lock begins"),
+    kept: ["lock-99.json"],
+  });
+  expect(await judgeTrend(3, "return 64")).toMatchObject({ exitCode: 64, kept: { length: 4 } });
+  expect(await judgeTrend(3, "return 1")).toMatchObject({ exitCode: 1, kept: { length: 4 } });
+  expect(await judgeTrend(3, "return 1", { hasResult: false })).toMatchObject({ exitCode: 0, kept: { length: 3 } });
+});
+
+test.each([
+  ["was restored", "some-key", "return 1", true],
+  ["does not exist yet", "", "echo 0", true],
+  ["exists, but was not restored", "", "echo 7", false],
+  ["cannot be listed", "", "return 1", false],
+])("a history that %s", async (_, RESTORED, gh, isSaved) => {
+  const cwd = folderForTest();
+  const [restore, check, save] = ["actions/cache/restore", "Check", "actions/cache/save"].map((start) =>
+    findNightlyStep(cwd, start),
+  );
+  const env = { RESTORED, GITHUB_OUTPUT: join(cwd, "output") };
+  await execa("bash", ["-ec", `gh() { ${gh}; }\n${check.run}`], { cwd, env });
+  expect(existsSync(env.GITHUB_OUTPUT)).toBe(isSaved);
+  expect(save.if).toContain(`&& steps.${check.id}.outputs.save`);
+  expect(save.with.key.startsWith(restore.with["restore-keys"])).toBe(true);
+});
+
+/** Runs `init --ci` after a run of a lock with these options, which was interrupted at once. */
+async function initAfterLock(args, redis) {
+  const cwd = folderForTest();
+  const folder = join(cwd, "harness-results/lock-20270101T000000Z-000000");
+  mkdirSync(folder, { recursive: true });
+  const { stdout: plan } = await startHarness(["lock", "--dry-run", "--json", ...args.split(" ")], cwd);
+  writeFileSync(join(folder, "plan.json"), plan);
+  const stored = lockResult();
+  const assert = /--assert (\S+)/.exec(args)?.[1];
+  const result = {
+    ...stored,
+    status: "interrupted",
+    replay: `npx harness lock ${shellCommand(args.split(" "))}`,
+    config: { lock: ["set-nx"], ...(assert && { assert: [assert] }) },
+    environment: { ...stored.environment, redis },
+  };
+  writeFileSync(join(folder, "result.json"), JSON.stringify(result));
+  const { stdout, stderr } = await startHarness(["init", "--ci"], cwd);
+  expect(stderr).toBe("");
+  const { jobs } = parse(readFileSync(join(cwd, ".github/workflows/holdfast.yml"), "utf8"));
+  const commandOf = ({ steps }) =>
+    steps.flatMap(({ run }) => run?.match(/(?<=harness )lock .*?(?= --reporter)/) ?? [])[0];
+  return { stdout, jobs, gate: commandOf(jobs.gate), nightly: commandOf(jobs.nightly) };
+}
+
+test("a workflow checks limits on real processes, with the Redis of the copied run", async () => {
+  const { gate, jobs } = await initAfterLock("--assert acquire.p50<500ms", {
+    version: "9.1.0",
+    source: "valkey",
+    how: "path",
+  });
+  expect(gate).toBe("lock --assert 'acquire.p50<500ms'");
+  for (const { steps } of Object.values(jobs)) expect(JSON.stringify(steps)).toContain("valkey-server=9.1");
+});
+
+test("a long run gets a short form for pull requests, and a time limit that fits at night", async () => {
+  const { gate, nightly, jobs, stdout } = await initAfterLock("--duration 2h");
+  expect([gate, nightly]).toEqual(["lock --duration 2min --virtual", "lock --duration 2h"]);
+  expect([jobs.gate["timeout-minutes"], jobs.nightly["timeout-minutes"]]).toEqual([60, 196]);
+  expect(stdout).toContain("Pull requests test the lock with --duration 2min");
+  expect(JSON.stringify(jobs)).not.toContain("micromamba");
+});
+
+test("a run that no job could finish is shortened at night, but never so much that its faults do not fit", async () => {
+  const { gate, nightly, stdout } = await initAfterLock("--duration 12h --rate 60 --faults redis-restart(every=5min)");
+  expect(gate).toContain("--duration 18min");
+  expect(nightly).toContain("--duration 245min");
+  expect(stdout).toContain("GitHub ends a job after six hours");
 });
 
 test("the CI workflow runs composer install in the base checkout when it compares a PHP lock", async () => {

@@ -3,24 +3,19 @@ import { shellLiteral } from "../../core/config/option.ts";
 import { UsageError } from "../../core/errors.ts";
 import { resolveDistFile } from "../../core/folders.ts";
 import { runCommand } from "../../core/run-command.ts";
-import type { Subject } from "./subjects.ts";
+import type { PullRequestTest, Subject } from "./subjects.ts";
 
 /**
- * Returns the subject without the nightly steps that Holdfast rejects, and a note on each of them.
- * @throws UsageError if Holdfast rejects a command for pull requests
+ * Returns the subject with the first test for pull requests that Holdfast accepts. It omits the nightly steps that
+ * Holdfast rejects, with a note on each of them.
+ * @throws UsageError if Holdfast rejects every test for pull requests
  */
 export async function checkCommands(subject: Subject, cwd: string): Promise<Subject> {
-  const { name, gate, compared, nightly, program } = subject;
+  const { nightly, program } = subject;
   const findRejection = (command: string) => dryRun(`${command} --dry-run ${program}`, cwd);
-  for (const command of new Set([gate, compared ?? gate])) {
-    const rejection = await findRejection(command);
-    if (rejection === undefined) continue;
-    throw new UsageError(
-      `No workflow was written, because its test of ${name} cannot start:\n\n  ${`npx harness ${command} ${program}`.trim()}\n\n${rejection}\n\nCorrect that test and run it, and then run harness init --ci again.`,
-      { code: "IMPOSSIBLE" },
-    );
-  }
-  const checked = { ...subject, nightly: [] as Subject["nightly"], notes: [...(subject.notes ?? [])] };
+  const test = await chooseTest(subject, findRejection);
+  const notes = [...(test.sizeNote ? [test.sizeNote] : []), ...(subject.notes ?? [])];
+  const checked = { ...subject, ...test, nightly: [] as Subject["nightly"], notes };
   for (const step of nightly) {
     const rejection = await findRejection(step.command);
     if (rejection === undefined) checked.nightly.push(step);
@@ -28,6 +23,23 @@ export async function checkCommands(subject: Subject, cwd: string): Promise<Subj
     else checked.notes.push(`The nightly job omits "${step.name}": ${rejection.split(/(?<=\.)\s/, 1)[0]}`);
   }
   return checked;
+}
+
+async function chooseTest(
+  subject: Subject,
+  findRejection: (command: string) => Promise<string | undefined>,
+): Promise<PullRequestTest> {
+  const { name, program, fallbacks = [] } = subject;
+  let rejection: string | undefined;
+  for (const test of [subject, ...fallbacks]) {
+    rejection = (await findRejection(test.gate)) ?? (test.compared && (await findRejection(test.compared)));
+    if (rejection === undefined) return test;
+  }
+  const { gate } = fallbacks.at(-1) ?? subject;
+  throw new UsageError(
+    `No workflow was written, because its test of ${name} cannot start:\n\n  ${`npx harness ${gate} ${program}`.trim()}\n\n${rejection}\n\nCorrect that test and run it, and then run harness init --ci again.`,
+    { code: "IMPOSSIBLE" },
+  );
 }
 
 /**

@@ -19,25 +19,38 @@ import type { Result } from "../../results/result-schema.ts";
 import { PLAN_FILE, RESULT_FILE, readResult } from "../../results/store.ts";
 import { readStoredPlan } from "../../results/stored-document.ts";
 import { notSimulated } from "../../simulation/servers/server-faults.ts";
+import { describeSize, estimateRun, MINUTE_MS, type SizedRun, shortenRun } from "./fit-run.ts";
 import { listWatchedLockFiles } from "./watched-files.ts";
 
-/** Something that the workflow tests. All commands are lines for a shell, without `harness`. */
-export interface Subject {
+/** How a pull request tests a subject. All commands are lines for a shell, without `harness`. */
+export interface PullRequestTest {
+  /** The command for each pull request, with a fixed seed. */
+  gate: string;
+  /** The command whose reports are compared between base and head. Absent: that of the gate. */
+  compared?: string | undefined;
+  /** About how long either command takes. Absent: minutes. */
+  gateMs?: number;
+  /** How it differs from the copied run, if it is shorter. */
+  sizeNote?: string | undefined;
+}
+
+/** Something that the workflow tests. */
+export interface Subject extends PullRequestTest {
   /** It names the folder of its reports. */
   id: string;
   /** `the lock` */
   name: string;
   /** How the copied run ended. */
   status: Result["status"];
-  /** The command for each pull request, with a fixed seed. */
-  gate: string;
-  /** The command whose reports are compared between base and head. Absent: that of the gate. */
-  compared?: string;
+  /** What to use if Holdfast rejects the test for pull requests, in order. The last one is the copied run's own. */
+  fallbacks?: PullRequestTest[];
+  /** The server of the copied run. */
+  redis?: Result["environment"]["redis"];
   /** True if its reports have no measurements, so that a comparison could only repeat the gate's verdict. */
   hasNoMeasurements?: boolean;
   /** The git pathspecs whose changes need a comparison. Absent: any file but documentation. */
   watched?: string[] | undefined;
-  nightly: { name: string; command: string }[];
+  nightly: { name: string; command: string; estimateMs?: number }[];
   /** What follows all options: `-- node server.js`. */
   program: string;
   /** The languages of its locks, other than JavaScript. */
@@ -67,7 +80,9 @@ export async function findSubjects(cwd: string): Promise<Subject[]> {
     ({ result: { config } }) =>
       /\.[cm]?[jt]s\b/.test(`${config.lock ?? config.crdt}`) || listLanguages(config).length > 0,
   );
-  const subjects = (app || own.length > 0 ? own : runs).map((run) => describeRun(run, cwd));
+  const copied = (app || own.length > 0 ? own : runs).map((run) => ({ ...run, full: readCopiedRun(run.result, cwd) }));
+  const longRuns = copied.filter(({ full }) => full.estimateMs > LONGEST_GATE_MS).length;
+  const subjects = copied.map((run) => describeRun(run, NIGHT_MS / Math.max(1, longRuns), cwd));
   const search = subjects.find(({ id }) => id === "explore");
   if (search && !subjects.some(({ id }) => id === "lock")) search.notes = [SPEED_NOT_COMPARED];
   return [...(app ? [app] : []), ...subjects];
@@ -90,38 +105,71 @@ function withoutOptions(words: readonly string[], keys: readonly string[]): stri
   return words.filter((word, at) => !isDropped(word) && !isDropped(words[at - 1]));
 }
 
-function describeRun(
-  { id, name, folder, result }: { id: string; name: string; folder: string; result: Result },
-  cwd: string,
-): Subject {
-  // The base is in another folder, and a runner has neither the servers nor the programs of this machine.
+/** A pull request repeats a run that takes up to this long. A longer one gets a short form. */
+const LONGEST_GATE_MS = 10 * MINUTE_MS;
+/** The time for the short form. It gets the second if its faults or its load do not fit into the first. */
+const SHORT_FORMS_MS = [3 * MINUTE_MS, 20 * MINUTE_MS];
+/** The time for all nightly runs together. GitHub ends a job after six hours, and its runners may be slower. */
+const NIGHT_MS = 270 * MINUTE_MS;
+
+/** The base is in another folder, and a runner has neither the servers nor the programs of this machine. */
+function readCopiedRun(result: Result, cwd: string): SizedRun {
   const given = result.replay.replaceAll(`${cwd}/`, "./").match(WORD)!.slice(2);
   const words = withoutOptions(given, [...realRunOnlyOptions, "shard"]).filter(
-    (word) => word !== "--allow-faults-on-external",
+    (word) => word !== "--allow-faults-on-external" && word !== "--allow-saturation",
   );
-  const nightly = [{ name: `A new seed for ${name}`, command: withoutOptions(words, ["seed"]).join(" ") }];
-  const subject = {
+  return estimateRun(words, result);
+}
+
+interface CopiedRun {
+  id: string;
+  name: string;
+  folder: string;
+  result: Result;
+  full: SizedRun;
+}
+
+function describeRun({ id, name, folder, result, full }: CopiedRun, nightMs: number, cwd: string): Subject {
+  const { canSimulate, notes } = planSimulation(result, folder);
+  const shortForms = full.estimateMs > LONGEST_GATE_MS ? SHORT_FORMS_MS.map((ms) => shortenRun(full, ms)) : [];
+  const [preferred, ...fallbacks] = [...new Set([...shortForms, full])].flatMap((run): PullRequestTest[] => {
+    const gate = run.words.join(" ");
+    const sizeNote = run === full ? undefined : `Pull requests test ${name} with ${describeSize(run)}.`;
+    const real = { gate, compared: undefined, gateMs: run.estimateMs, sizeNote };
+    if (!canSimulate || result.kind !== "lock") return [real];
+    // Real runs also see processor time. Their references make them comparable, but only at a steady load.
+    return [{ ...real, gate: `${gate} --virtual`, compared: hasSteadyLoad(result) ? gate : undefined }, real];
+  });
+  const night = shortenRun(full, nightMs);
+  if (night !== full)
+    notes.push(`GitHub ends a job after six hours, so the nightly job tests ${name} with ${describeSize(night)}.`);
+  const command = withoutOptions(night.words, ["seed"]).join(" ");
+  return {
     id,
     name,
     status: result.status,
-    gate: words.join(" "),
-    nightly,
+    ...preferred!,
+    fallbacks,
+    redis: result.environment.redis,
+    nightly: [{ name: `A new seed for ${name}`, command, estimateMs: night.estimateMs }],
     program: "",
     languages: listLanguages(result.config),
     watched: listWatchedLockFiles(result.config, cwd),
+    notes,
   };
-  if (result.kind !== "lock" || result.simulated) return subject;
+}
+
+/** Whether the gate can repeat a real run of a lock in virtual time, where a busy runner changes nothing. */
+function planSimulation(result: Result, folder: string): { canSimulate: boolean; notes: string[] } {
+  if (result.kind !== "lock" || result.simulated) return { canSimulate: false, notes: [] };
   const plan = readStoredPlan(join(folder, PLAN_FILE), "lock", parseLockPlan);
   const obstacle = notSimulated(plan.topology === "external" ? { ...plan, topology: "single" } : plan);
-  if (obstacle === undefined && wasSimulated(plan, result)) {
-    const gate = `${subject.gate} --virtual`;
-    // Real runs also see processor time. Their references make them comparable, but only at a steady load.
-    return hasSteadyLoad(result) ? { ...subject, compared: subject.gate, gate } : { ...subject, gate };
-  }
-  if (hasSteadyLoad(result)) return subject;
+  // A limit is about what the user measured, which was real time.
+  const hasLimits = [result.config.assert ?? []].flat().length > 0;
+  if (obstacle === undefined && wasSimulated(plan, result)) return { canSimulate: !hasLimits, notes: [] };
   const why = obstacle ? `${obstacle} cannot be simulated.` : "The lock has not run in virtual time.";
   const note = `${why} The generated workflow therefore detects only large slowdowns. To detect smaller ones, add harness compare --run.`;
-  return { ...subject, notes: [note] };
+  return { canSimulate: false, notes: hasSteadyLoad(result) ? [] : [note] };
 }
 
 /** Only a completed search shows that a user's lock works in virtual time. */
@@ -158,6 +206,7 @@ async function describeService(cwd: string): Promise<Subject | undefined> {
   const makeNightlyStep = (isVirtual: boolean, isSearch: boolean) => ({
     name: isSearch ? "A long search with a new seed" : "The service on real processes, with a new seed",
     command: app(isVirtual, NARROWING, ...(isSearch ? ["--time 20m"] : [])),
+    estimateMs: 20 * MINUTE_MS,
   });
 
   const { isVirtual, work } = chooseAppRunMode(options);
@@ -171,6 +220,7 @@ async function describeService(cwd: string): Promise<Subject | undefined> {
     id: "app",
     name: isVirtual ? "the service in virtual time" : "the service",
     status: result?.status ?? "interrupted",
+    redis: result?.environment.redis,
     hasNoMeasurements: plan.workerFaults !== undefined,
     gate: app(isVirtual, [], "--seed 1", ...(schedules === undefined ? [] : [`--schedules ${schedules}`])),
     nightly: [

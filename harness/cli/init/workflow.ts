@@ -5,8 +5,11 @@ import { joinWithAnd } from "../../../reports/format.ts";
 import type { Template } from "../../commands/templates/templates.ts";
 import { shellLiteral } from "../../core/config/option.ts";
 import { mapJsonStrings } from "../../core/secrets.ts";
+import { sum } from "../../statistics/sums.ts";
+import { MINUTE_MS } from "./fit-run.ts";
 import { type LanguageSetup, planLanguageSetup } from "./lock-languages.ts";
 import type { MissingPackage, Project } from "./project.ts";
+import { planRedisSetup } from "./redis-setup.ts";
 import { listVariables, type Subject } from "./subjects.ts";
 import { EVERYTHING_BUT_DOCS } from "./watched-files.ts";
 
@@ -38,7 +41,13 @@ export function makeWorkflow(subjects: readonly Subject[], project: Project): Te
   const env = Object.fromEntries(variables.map((name) => [name, expression(`secrets.${nameSecret(name)}`)]));
   const languages = new Set(subjects.flatMap((subject) => subject.languages ?? []));
   const setups = [...languages].map((language) => planLanguageSetup(language, project));
-  const first = [...setups.flatMap(({ steps }) => steps), ALLOW_NAMESPACES];
+  const redis = planRedisSetup(subjects);
+  const first = [...[...setups, redis].flatMap(({ steps }) => steps), ALLOW_NAMESPACES];
+  const gateMs = sum(subjects, (subject) => subject.gateMs ?? 0);
+  const nightMs = sum(
+    subjects.flatMap(({ nightly }) => nightly),
+    ({ estimateMs = 0 }) => estimateMs,
+  );
   const compared = subjects.filter(({ hasNoMeasurements }) => !hasNoMeasurements);
   const workflow = {
     name: folder === "." ? "Holdfast" : `Holdfast (${folder})`,
@@ -47,21 +56,27 @@ export function makeWorkflow(subjects: readonly Subject[], project: Project): Te
     ...(variables.length > 0 && { env }),
     ...(folder !== "." && { defaults: { run: { "working-directory": folder } } }),
     jobs: {
-      gate: makeJob("gate", ["pull_request", "push"], [...first, ...listGateSteps(subjects)], project),
+      gate: makeJob("gate", ["pull_request", "push"], [...first, ...listGateSteps(subjects)], project, gateMs),
       ...(compared.length > 0 && {
         compare: makeJob(
           "comparison",
           ["pull_request"],
           [...first, ...listCompareSteps(compared, setups, project)],
           project,
+          2 * gateMs,
         ),
       }),
-      nightly: makeJob(
-        "nightly",
-        ["schedule", "workflow_dispatch"],
-        [...first, ...subjects.flatMap(listNightlySteps), ...listTrendSteps(subjects, folder)],
-        project,
-      ),
+      nightly: {
+        // The job lists the repository's caches.
+        permissions: { contents: "read", actions: "read" },
+        ...makeJob(
+          "nightly",
+          ["schedule", "workflow_dispatch"],
+          [...first, ...subjects.flatMap(listNightlySteps), ...listTrendSteps(subjects, folder)],
+          project,
+          nightMs,
+        ),
+      },
     },
   };
   return {
@@ -72,6 +87,7 @@ export function makeWorkflow(subjects: readonly Subject[], project: Project): Te
       ...(variables.length > 0 ? [`Add these secrets to the repository: ${variables.map(nameSecret).join(", ")}`] : []),
       ...subjects.flatMap((subject) => [...warnOfOutcome(subject), ...(subject.notes ?? [])]),
       ...setups.map(({ note }) => note),
+      ...redis.notes,
       ...project.missingPackages.map(describeMissingPackage),
     ],
   };
@@ -108,12 +124,22 @@ function describeMissingPackage({ name, path, reason }: MissingPackage): string 
   return `Warning: the workflow cannot install ${name}, because ${path} is ${reason}. ${fix}`;
 }
 
-function makeJob(artifact: string, events: readonly string[], steps: readonly object[], project: Project): object {
+/** A job's time limit allows for its setup and a slower runner. GitHub's own limit is 360 minutes. */
+const chooseTimeoutMinutes = (estimateMs: number): number =>
+  Math.min(360, Math.max(60, Math.ceil((1.25 * estimateMs) / MINUTE_MS) + 30));
+
+function makeJob(
+  artifact: string,
+  events: readonly string[],
+  steps: readonly object[],
+  project: Project,
+  estimateMs: number,
+): object {
   const { folder, node, install, build } = project;
   return {
     if: events.map((event) => `github.event_name == '${event}'`).join(" || "),
     "runs-on": "ubuntu-24.04",
-    "timeout-minutes": 60,
+    "timeout-minutes": chooseTimeoutMinutes(estimateMs),
     steps: [
       // The commit of a pull request is a merge, and its first parent is the base.
       { uses: "actions/checkout@v7", with: { "fetch-depth": 2 } },
@@ -159,6 +185,9 @@ const listNightlySteps = (subject: Subject): object[] =>
 
 const KEPT_NIGHTLY_RESULTS = 30;
 
+/** Prints a line, and adds it to the job summary. */
+const announce = (text: string): string => `echo "${text}" | tee -a "\${GITHUB_STEP_SUMMARY:-/dev/null}"`;
+
 /** Keeps the nightly results in GitHub's cache, and judges the newest against the earlier ones. */
 function listTrendSteps(subjects: readonly Subject[], folder: string): object[] {
   // A service has several nightly runs, and each already fails on any finding.
@@ -172,24 +201,56 @@ function listTrendSteps(subjects: readonly Subject[], folder: string): object[] 
     script(
       `history="$RUNNER_TEMP/history/${id}"`,
       'mkdir -p "$history"',
-      `for run in harness-results/${id}-*/; do cp "$run/result.json" "$history/$(basename "$run").json"; done`,
-      `ls -r "$history"/*.json | tail -n +${KEPT_NIGHTLY_RESULTS + 1} | while read -r old; do rm "$old"; done`,
+      `for run in harness-results/${id}-*/; do`,
+      "  # A run that stored no result has already failed its own step.",
+      '  [ -f "$run/result.json" ] || exit 0',
+      '  cp "$run/result.json" "$history/$(basename "$run").json"',
+      "done",
       'set -- "$history"/*.json',
+      `while [ "$#" -gt ${KEPT_NIGHTLY_RESULTS} ]; do rm "$1"; shift; done`,
       'if [ "$#" -lt 3 ]; then',
-      `  echo "A trend of ${name} needs three runs, and has $#." | tee -a "\${GITHUB_STEP_SUMMARY:-/dev/null}"`,
+      `  ${announce(`A trend of ${name} needs three runs, and has $#.`)}`,
       "  exit 0",
       "fi",
       "# A noisy night blocks nothing, because the next night is judged against the same history.",
-      `${HARNESS} compare "$@" --allow-inconclusive ${REPORTS}`,
+      "status=0",
+      `${HARNESS} compare "$@" --allow-inconclusive ${REPORTS} 2> "$RUNNER_TEMP/trend.log" || status=$?`,
+      `if [ "$status" = 64 ] && grep -q "not comparable" "$RUNNER_TEMP/trend.log"; then`,
+      '  while [ "$#" -gt 1 ]; do rm "$1"; shift; done',
+      `  ${announce(`The options or versions have changed, so a new history of ${name} begins with this run.`)}`,
+      "  exit 0",
+      "fi",
+      'cat "$RUNNER_TEMP/trend.log" >&2',
+      'exit "$status"',
     );
+  // The restore step reports a failed download as a miss. Saving then would hide all earlier results.
+  const decideOnSaving = script(
+    `if [ -n "$RESTORED" ] || [ "$(gh cache list --key ${prefix} --ref "$GITHUB_REF" --json id --jq length)" = 0 ]; then`,
+    '  echo "save=true" >> "$GITHUB_OUTPUT"',
+    "else",
+    `  ${announce(`The history was not restored, so this run is not added to it. If that repeats, delete the caches ${prefix}*.`)}`,
+    "fi",
+  );
   return [
-    { uses: "actions/cache/restore@v5", if: EVEN_AFTER_FAILURE, with: { path, key, "restore-keys": prefix } },
+    {
+      id: "restore",
+      uses: "actions/cache/restore@v6",
+      if: EVEN_AFTER_FAILURE,
+      with: { path, key, "restore-keys": prefix },
+    },
+    {
+      id: "history",
+      name: "Check that the history is complete",
+      if: EVEN_AFTER_FAILURE,
+      env: { RESTORED: expression("steps.restore.outputs.cache-matched-key"), GH_TOKEN: expression("github.token") },
+      run: decideOnSaving,
+    },
     ...followed.map((subject) => ({
       name: `Judge the trend of ${subject.name}`,
       if: EVEN_AFTER_FAILURE,
       run: judge(subject),
     })),
-    { uses: "actions/cache/save@v5", if: EVEN_AFTER_FAILURE, with: { path, key } },
+    { uses: "actions/cache/save@v6", if: `(${EVEN_AFTER_FAILURE}) && steps.history.outputs.save`, with: { path, key } },
   ];
 }
 
@@ -223,7 +284,7 @@ function listCompareSteps(
       `${runSide("head")} || true`,
       'cp "$out/head/latest/report.html" "$out/head.html"',
       'if ! cp "$out/base/latest/report.html" "$out/base.html"; then',
-      `  echo "The base cannot test ${subject.name}, so nothing was compared." | tee -a "\${GITHUB_STEP_SUMMARY:-/dev/null}"`,
+      `  ${announce(`The base cannot test ${subject.name}, so nothing was compared.`)}`,
       "  exit 0",
       "fi",
       "# If noise leaves the reports unclear, --settle runs both versions again, interleaved, and uses that verdict.",

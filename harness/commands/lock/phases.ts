@@ -118,6 +118,7 @@ export async function runRoundsAndBenchmarks(request: RealRunRequest, options: P
   async function playRounds(): Promise<void> {
     const needs = { isSweep: request.sweep !== undefined, needsQueueServer: benchmarks.includes("throughput") };
     resources = await startServersAndWorkerPool({ ...request, ...setup, ...needs, isConcurrent, redis, environment });
+    if (request.plan.topology === "external") await run.noteExternalRedis(resources.servers.topology.nodes[0]!);
     await runRounds({
       ...setup,
       ...resources,
