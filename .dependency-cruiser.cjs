@@ -30,7 +30,7 @@ module.exports = {
       to: {
         path: "^(harness|workloads)/",
         pathNot:
-          "^harness/((results|statistics|contracts|verdict)/|(lock/checks|converge/oracles)/registry[.]ts|(jobs/(result/finding-texts|findings|situations)|converge/oracles/diagnosis|core/(collections|config/units))[.]ts)",
+          "^harness/((results|statistics|contracts|verdict)/|(lock/checks|converge/oracles)/registry[.]ts|(jobs/(result/finding-texts|findings|situations)|converge/oracles/diagnosis|core/(collections|words|config/units))[.]ts)",
       },
     },
     {

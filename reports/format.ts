@@ -2,6 +2,8 @@ import { endsOf } from "../harness/contracts/fault.ts";
 import type { ReporterContext } from "../harness/contracts/reporter.ts";
 import { hasEnoughSamples } from "../harness/statistics/quantiles.ts";
 
+export { formatCountWithNoun as plural, joinWithAnd } from "../harness/core/words.ts";
+
 /** Shown in place of a missing figure. */
 export const MISSING_VALUE_DASH = "–";
 
@@ -100,20 +102,9 @@ export function formatChangeRange(low: number, high: number): string {
   return `${factors.join(" to ")} times`;
 }
 
-/** Formats a count with a singular or plural noun: "1 job", "1,200 jobs". */
-export function plural(count: number, one: string, many = `${one}s`): string {
-  return `${formatNumber(count)} ${count === 1 ? one : many}`;
-}
-
 /** 2026-01-31T12:00:05.123Z -> "2026-01-31 12:00:05 UTC". */
 export function formatInstant(iso: string): string {
   return iso.replace("T", " ").replace(/(\.\d+)?Z$/, " UTC");
-}
-
-/** Joins items into an English list: "a", "a and b", "a, b and c". */
-export function joinWithAnd(parts: readonly string[]): string {
-  if (parts.length < 2) return parts.join("");
-  return `${parts.slice(0, -1).join(", ")} and ${parts.at(-1)}`;
 }
 
 /** Formats a fault's targets. One or two are named, and more are counted, as in "3 connections". */

@@ -7,9 +7,22 @@ export function formatNanoseconds(ns: number): string {
   return ms >= 1 ? `${trimmed(ms)} ms` : `${Math.round(ms * 1000)} µs`;
 }
 
-/** Formats a count with a singular or plural noun: `1 job`, `3 jobs`. */
-export function formatCountWithNoun(n: number, one: string, many = `${one}s`): string {
-  return `${n} ${n === 1 ? one : many}`;
+// Each is created at its first use, because that loads locale data, which most processes never need.
+let wholeNumbers: Intl.NumberFormat | undefined;
+let pluralRules: Intl.PluralRules | undefined;
+let lists: Intl.ListFormat | undefined;
+
+/** Formats a count with a singular or plural noun: `1 job`, `1,200 jobs`. */
+export function formatCountWithNoun(count: number, one: string, many = `${one}s`): string {
+  wholeNumbers ??= new Intl.NumberFormat("en-US", { maximumFractionDigits: 0 });
+  pluralRules ??= new Intl.PluralRules("en-US", { maximumFractionDigits: 0 });
+  return `${wholeNumbers.format(count)} ${pluralRules.select(count) === "one" ? one : many}`;
+}
+
+/** Joins items into an English list: `a`, `a and b`, `a, b and c`. */
+export function joinWithAnd(parts: readonly string[]): string {
+  lists ??= new Intl.ListFormat("en-GB");
+  return lists.format(parts);
 }
 
 function trimmed(value: number): string {

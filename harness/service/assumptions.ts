@@ -1,6 +1,8 @@
 // What only the program's author can know. A run whose pass would rest on one of these is UNKNOWN until the user
 // declares it.
+
 import { shellQuote } from "../core/config/option.ts";
+import { joinWithAnd } from "../core/words.ts";
 import { ASSUMPTIONS_PROPERTY, type Assumption, type Property } from "../verdict/property.ts";
 import { type AppPlan, listSteppedFaults } from "./plan.ts";
 import { isMail } from "./providers/calls.ts";
@@ -37,7 +39,7 @@ export const assumeSharedKey = (call: string): Assumption =>
 export const assumeHarmless = (call: string): Assumption => assume(`harmless=${call}`, `its extra ${call} is harmless`);
 
 export const assumeHarmlessWrite = (table: string, fields: readonly string[] = []): Assumption =>
-  assume(`harmless=write to ${table}`, `its extra write to ${new Intl.ListFormat("en-GB").format(fields)} is harmless`);
+  assume(`harmless=write to ${table}`, `its extra write to ${joinWithAnd(fields)} is harmless`);
 
 export const assumeRead = (call: string): Assumption =>
   assume(`read=${call}`, `${call} only reads (if it changes something, use --assume ${shellQuote(`effect=${call}`)})`);
@@ -90,7 +92,7 @@ export const listUndeclared = (plan: Pick<AppPlan, "assume">, assumptions: reado
 export function requireDeclarations(plan: Pick<AppPlan, "assume">, assumptions: readonly Assumption[]): Property[] {
   const open = listUndeclared(plan, assumptions);
   if (open.length === 0) return [];
-  const clauses = new Intl.ListFormat("en-GB").format(open.map(({ message }) => message));
+  const clauses = joinWithAnd(open.map(({ message }) => message));
   const options = open.map(({ override }) => override).join(" ");
   const message = `The run passes only if ${clauses}. If that is true, add:\n  ${options}`;
   return [{ name: ASSUMPTIONS_PROPERTY, state: "not tested", message }];

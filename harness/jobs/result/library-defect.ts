@@ -1,5 +1,6 @@
 // Distinguishes a known bug in a queue library from a bug in the user's program. This affects only the message, not the
 // verdict.
+import { joinWithAnd } from "../../core/words.ts";
 import { QUEUES } from "../../service/queues/queues.ts";
 import { listEffects, processOf, type WorkerEvent } from "../../service/record/events.ts";
 import type { Failure } from "../judge/record.ts";
@@ -21,7 +22,7 @@ export function findLibraryDefect({ kind, trial, units }: Failure, { trials }: R
   const stuck = silent.length > 0 ? silent : listEffects(round.events).flatMap(({ worker }) => worker || []);
   if (!stuck.every((worker) => affected.includes(worker))) return undefined;
 
-  const names = new Intl.ListFormat("en-GB").format(affected.map(round.nameWorker));
+  const names = joinWithAnd(affected.map(round.nameWorker));
   return {
     class: "library defect",
     message: `This is a known defect in ${queue.name}, not in your code: ${names} reconnected and sent heartbeats, but never asked for a job. ${queue.reconnectDefect.advice}`,

@@ -100,7 +100,7 @@ function powerReason({ concurrentDuplicatesInControl: seen, faultWindows }: Stat
   const forWindows = MIN_BASELINE_DUPLICATES.faultWindows / Math.max(1, faultWindows);
   const needed = Math.ceil((ranMs * Math.max(forCount, forWindows, 1) * DURATION_FACTOR) / 1000);
   return (
-    `Without a lock, only ${seen} job${seen === 1 ? "" : "s"} ran twice at the same time, during ${formatCountWithNoun(faultWindows, "fault")}: ${needs}. ` +
+    `Without a lock, only ${formatCountWithNoun(seen, "job")} ran twice at the same time, during ${formatCountWithNoun(faultWindows, "fault")}: ${needs}. ` +
     `\`--duration ${needed}s\` should be enough.`
   );
 }

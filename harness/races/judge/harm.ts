@@ -3,7 +3,7 @@
 import { isDeepStrictEqual } from "node:util";
 import { groupBy } from "../../core/collections.ts";
 import { redactAndTruncate, redactSecrets } from "../../core/secrets.ts";
-import { formatCountWithNoun } from "../../core/words.ts";
+import { formatCountWithNoun, joinWithAnd } from "../../core/words.ts";
 import { elideCommonPrefix } from "../../results/common-start.ts";
 import { isFileTable } from "../../service/data/job-files.ts";
 import { type Answer, formatStatus, isAccepted, type Outcome, type Row } from "../../service/data/outcome.ts";
@@ -135,7 +135,7 @@ function describeSuccessWithoutRows(
   const addsThem = ({ action }: Answer) =>
     missing.every(([table, rows]) => additions[action]?.filter((name) => name === table).length === rows.length);
   if (!successes.some(addsThem)) return undefined;
-  const tables = new Intl.ListFormat("en-GB").format(missing.map(([table]) => table).slice(0, MAX_DIFF_LINES));
+  const tables = joinWithAnd(missing.map(([table]) => table).slice(0, MAX_DIFF_LINES));
   return `got ${formatStatuses(answers)}, but ${successes.length > 1 ? "one" : "the"} success stored nothing in ${tables}`;
 }
 
@@ -231,7 +231,7 @@ function summariseChanges(changes: readonly RowChange[]): string {
   // both be audit logs.
   const doubled = tables.filter(([first]) => rank(first!) === 1).map(([first]) => first!.row.table);
   if (doubled.length > 1 && doubled.length === tables.length)
-    return `stored the same row twice in ${new Intl.ListFormat("en-GB").format(doubled.slice(0, MAX_DIFF_LINES))}`;
+    return `stored the same row twice in ${joinWithAnd(doubled.slice(0, MAX_DIFF_LINES))}`;
   return tables.slice(0, 2).map(describeChanges).join(", and ");
 }
 

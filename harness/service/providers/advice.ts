@@ -1,5 +1,7 @@
 // Says how to keep a call from taking effect twice, according to the table of providers.
+
 import { redactAndTruncate } from "../../core/secrets.ts";
+import { joinWithAnd } from "../../core/words.ts";
 import { parseCallName } from "./calls.ts";
 import { findProvider, listKeyRules } from "./providers.ts";
 
@@ -17,7 +19,7 @@ const MAX_KEY_LENGTH = 80;
 
 export function describeChangedKeys(keys: readonly string[]): string {
   const shown = keys.slice(0, MAX_SHOWN_KEYS).map((key) => `"${redactAndTruncate(key, MAX_KEY_LENGTH)}"`);
-  return `The calls had different idempotency keys: ${new Intl.ListFormat("en-GB").format(shown)}.`;
+  return `The calls had different idempotency keys: ${joinWithAnd(shown)}.`;
 }
 
 /** The fix for a call that was repeated with another key. A user of Stripe's SDK may not know that it sends one. */
