@@ -38,6 +38,8 @@ export interface WorkerAssignment {
   companions?: readonly WorkerAssignment[] | undefined;
   /** Set in a long run, whose workers keep their process and modules from round to round, and perhaps their lock. */
   longRun?: { keepsLock: boolean } | undefined;
+  /** True if the process keeps track of its timers, listeners and connections, so that a leak shows. */
+  countsResources?: boolean | undefined;
 }
 
 /** How the proxy recognises the connections of a worker. */

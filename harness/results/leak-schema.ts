@@ -48,6 +48,8 @@ const leakTestSchema = z.object({
   kept: z.array(keptKeysSchema),
   /** The longest timer that a call left, and that ended by itself. */
   longestTimerMs: z.number().optional(),
+  /** The patterns of keys without a TTL whose old members the lock removes. */
+  trimmed: z.array(z.string()).optional(),
   /** What was not tested, each with its reason. */
   gaps: z.array(z.string()),
   /** Set if the lock worked at first, and then stopped. */

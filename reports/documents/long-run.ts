@@ -84,7 +84,7 @@ export function longRunSections(result: LockResult): ReportSection[] {
     {
       id: "long-heap",
       title: "Worker heap, MB",
-      note: "The largest worker's, after a garbage collection. A lock leaks if its line keeps rising, and that of no lock does not.",
+      note: "The largest worker's, after a garbage collection.",
       unit: "MB",
       lines: memoryLines(courses, "workerHeapBytes"),
     },

@@ -16,7 +16,7 @@ import { RETRIED_RECEIPTS } from "./worker-kill.ts";
 const RUNS = sized(3, 1);
 const FACTOR = 10;
 const BIN = resolve("dist/harness/cli/bin.js");
-const ROUNDS_ONLY = ["--no-control", "--skip-tests=plain-handler,trials,search,benchmarks"];
+const ROUNDS_ONLY = ["--no-control", "--skip-tests=plain-handler,trials,search,leaks,benchmarks"];
 
 /** Processor seconds, by the name of what was measured. */
 type Costs = Record<string, number>;

@@ -65,7 +65,9 @@ describe("harness lock", () => {
     const { stdout } = await run();
     expect(stdout).toContain("UNKNOWN  Not tested: ownership.");
     expect(stdout.replaceAll(/\s+/g, " ")).toContain("Skipped: trials, search (--skip-tests)");
-    expect((await run("--dry-run")).stdout).toMatch(/^tests +duplicates, plain-handler\nskipped +trials, search /m);
+    expect((await run("--dry-run")).stdout).toMatch(
+      /^tests +duplicates, plain-handler, leaks\nskipped +trials, search /m,
+    );
   });
 });
 

@@ -8,7 +8,7 @@ import { type LockResult, lockResultSchema } from "../../harness/results/lock-sc
 export const bin = resolve("dist/harness/cli/bin.js");
 
 /** Keeps a run of `harness lock` short, for tests that look only at its rounds. */
-export const ROUNDS_ONLY = "--skip-tests=plain-handler,trials,search,benchmarks";
+export const ROUNDS_ONLY = "--skip-tests=plain-handler,trials,search,leaks,benchmarks";
 
 /** Creates a temporary folder that is removed when the test ends. */
 export function folderForTest(): string {

@@ -9,6 +9,7 @@ import { withStorageErrors } from "../../core/storage-error.ts";
 import { HISTORY_FILE, storeHistory } from "../../history/journal.ts";
 import { readStoredHistory } from "../../history/read.ts";
 import { judgeAssertions, withAssertionResults } from "../../lock/assertions/judge.ts";
+import { GrowthWatch } from "../../lock/long-run/growth.ts";
 import { LongRunRig, runsArmsConcurrently } from "../../lock/long-run/rig.ts";
 import type { LongRunPlan } from "../../lock/long-run/split.ts";
 import { LongRunTotals } from "../../lock/long-run/totals.ts";
@@ -16,15 +17,17 @@ import { measureLoad } from "../../lock/result/round-facts.ts";
 import { JournalFollower } from "../../lock/run/live-figures.ts";
 import { prepareServerEnvironment } from "../../lock/run/run-servers.ts";
 import { applyAcceptedFindings } from "../../results/known.ts";
-import type { LockResult } from "../../results/lock-schema.ts";
+import type { LockResult, MemoryUse } from "../../results/lock-schema.ts";
 import { makeRunSubfolder, type RunFolder } from "../../results/store.ts";
 import type { CommandIo } from "../io.ts";
 import type { Run } from "../run.ts";
 import { describeLiveFigures } from "./live-figures.ts";
+import { describeLiveMemory } from "./live-memory.ts";
 import { BEYOND_LOAD_MS, PROGRESS_EVERY_MS } from "./progress.ts";
 import { runLockOnRealServers } from "./real-run.ts";
 import type { LockRequest } from "./request.ts";
 import { buildLockRunMetadata, judgeStoredHistory } from "./result.ts";
+import { includesTest } from "./tests.ts";
 
 /** The most failed parts whose histories are kept. The first is in the run folder, and the others in subfolders. */
 const MAX_KEPT_FAILURES = 5;
@@ -47,6 +50,10 @@ class LongRealRun {
   private readonly io: CommandIo;
   private readonly totals: LongRunTotals;
   private readonly follower: JournalFollower;
+  /** Undefined if the run skips the leak test. */
+  private readonly growth: GrowthWatch | undefined;
+  /** The memory after the latest round, for the progress line. */
+  private memory: ReadonlyMap<string, MemoryUse> | undefined;
   private readonly startedMs = performance.now();
   /** The expected time at which the run ends, since its start. */
   private totalMs: number;
@@ -60,6 +67,7 @@ class LongRealRun {
     this.io = io;
     this.totals = new LongRunTotals(plan, parts.count);
     this.follower = new JournalFollower(plan);
+    this.growth = includesTest(request.tests, "leaks") ? new GrowthWatch(plan) : undefined;
     const roundsPerPart = runsArmsConcurrently(plan, request) ? 1 : plan.arms.length;
     this.totalMs = parts.count * roundsPerPart * (plan.roundMs + BEYOND_LOAD_MS);
   }
@@ -77,7 +85,8 @@ class LongRealRun {
   }
 
   private result(interrupted: string | undefined): LockResult {
-    const result = { ...this.totals.result(interrupted), ...this.run.envelope() };
+    const totals = { ...this.totals.result(interrupted), ...this.run.envelope() };
+    const result = this.growth?.judge(totals) ?? totals;
     return withAssertionResults(result, judgeAssertions(result, this.request.assertions ?? []));
   }
 
@@ -118,6 +127,7 @@ class LongRealRun {
       runId: run.folder.id,
       signal: io.signal,
       startedAtMonotonicNs,
+      countsResources: this.growth !== undefined,
     });
     const timer = setInterval(() => this.showProgress(), PROGRESS_EVERY_MS);
     const secondStartedMs = performance.now();
@@ -144,6 +154,8 @@ class LongRealRun {
       await rig.play(plan, folder.path);
       const isCutShort = rig.signal.aborted;
       const memory = isCutShort ? undefined : await rig.readMemory();
+      this.memory = memory;
+      const inUse = isCutShort || !this.growth ? undefined : await rig.countResources();
       // The previous part's history is garbage by now. Collecting it here keeps two histories from adding up.
       collectGarbage();
       const holdfastRssBytes = isCutShort ? undefined : process.memoryUsage.rss();
@@ -168,6 +180,8 @@ class LongRealRun {
         holdfastRssBytes,
         memory,
       });
+      if (inUse) this.growth?.add(result, inUse);
+      for (const line of this.growth?.listNews(totals.result(undefined)) ?? []) this.io.progress.announce(line);
       if (isFailure) this.noteFailure(result, isShown ? undefined : folder);
       run.save();
     } finally {
@@ -207,7 +221,10 @@ class LongRealRun {
       done: `round ${formatNumber(Math.min(totals.done + 1, parts.count))} of ${formatNumber(parts.count)}`,
       elapsedMs: performance.now() - this.startedMs,
       totalMs: this.totalMs,
-      figures: isTimed ? undefined : describeLiveFigures(request.plan, this.follower.read()),
+      figures: [
+        ...(isTimed ? [] : describeLiveFigures(request.plan, this.follower.read())),
+        ...describeLiveMemory(request.plan, this.memory),
+      ],
     });
   }
 }

@@ -32,6 +32,10 @@ interface SkipRule {
 const pureBenchmarkOption = ({ values, plan }: RunFacts): string | false =>
   isPerformanceOnly(plan) ? "--faults none" : !values.control && "--no-control";
 
+/** `compare --run` starts many short runs, and takes its timings from their rounds. */
+const isShortBenchmark = (run: RunFacts): string | false =>
+  pureBenchmarkOption(run) && benchmarkDurationFactor(run.plan) < 1 && "short --duration";
+
 /** The first rule that skips a test gives the reason. */
 const SKIP_RULES: readonly SkipRule[] = [
   // The rounds of these runs are benchmarks themselves. A sweep under faults also judges its duplicates.
@@ -43,14 +47,18 @@ const SKIP_RULES: readonly SkipRule[] = [
     skips: LOCK_TESTS.filter((name) => name !== "duplicates"),
     reason: ({ values }) => values.sweep !== undefined && "--sweep",
   },
-  { skips: LOCK_TESTS, reason: ({ values }) => values.rate === "max" && "--rate max" },
+  // A long run watches for leaks under any load.
+  {
+    skips: ["leaks"],
+    reason: (run) => !run.isSplit && (run.values.rate === "max" ? "--rate max" : isShortBenchmark(run)),
+  },
+  {
+    skips: LOCK_TESTS.filter((name) => name !== "leaks"),
+    reason: ({ values }) => values.rate === "max" && "--rate max",
+  },
   { skips: CORRECTNESS_TESTS, reason: pureBenchmarkOption },
   { skips: BENCHMARKS, reason: ({ values }) => values.virtual && "virtual time" },
-  // `compare --run` starts many short runs, and takes its timings from their rounds.
-  {
-    skips: ["leaks", ...BENCHMARKS],
-    reason: (run) => pureBenchmarkOption(run) && benchmarkDurationFactor(run.plan) < 1 && "short --duration",
-  },
+  { skips: BENCHMARKS, reason: isShortBenchmark },
 
   ...OPTIONAL_LOCK_TESTS.map(
     (name): SkipRule => ({ skips: [name], reason: ({ values }) => values.skipTests.includes(name) && "--skip-tests" }),
@@ -71,7 +79,11 @@ const SKIP_RULES: readonly SkipRule[] = [
     reason: ({ values }) => values.redis.length > 0 && !values.allowSaturation && "--redis without --allow-saturation",
   },
 
-  { skips: ["search", "leaks"], reason: (_, lock) => lock.isBridged === true && "the lock is not in JavaScript" },
+  { skips: ["search"], reason: (_, lock) => lock.isBridged === true && "the lock is not in JavaScript" },
+  {
+    skips: ["leaks"],
+    reason: ({ isSplit }, lock) => lock.isBridged === true && !isSplit && "a lock in another language needs a long run",
+  },
   { skips: ["search", "leaks"], reason: (_, lock) => lock.queue !== undefined && "a queue's built-in lock" },
   // The plain handler and the benchmarks run for all locks or for none.
   {

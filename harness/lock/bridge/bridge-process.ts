@@ -5,6 +5,7 @@ import { lastErrorLine } from "../../core/errors.ts";
 import { redactSecrets } from "../../core/secrets.ts";
 import { tryOr } from "../../core/try-or.ts";
 import { spawnUserHelper } from "../../sandbox/programs.ts";
+import { bridgePids } from "./pids.ts";
 import { reportStderr } from "./stderr.ts";
 
 /**
@@ -52,6 +53,9 @@ export function startLanguageBridgeProcess(
 ): Promise<LanguageBridgeProcess> {
   const env = { ...process.env, REDIS_URL: formatUrl(node), REDIS_HOST: node.host, REDIS_PORT: String(node.port) };
   const child = spawnUserHelper(program, args, { env });
+  const { pid } = child;
+  if (pid !== undefined) bridgePids.add(pid);
+  child.once("exit", () => bridgePids.delete(pid!));
   let stderr = "";
   let isClosing = false;
   child.stderr.setEncoding("utf8").on("data", (chunk: string) => {

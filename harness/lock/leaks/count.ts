@@ -1,5 +1,8 @@
 import type { Leak } from "../../results/leak-schema.ts";
 
+/** How much of each thing exists. The heap is in bytes. A thing that cannot be counted is absent. */
+export type Levels = Partial<Record<Leak["what"], number>>;
+
 /** How many things of one kind exist now. */
 export interface ResourceCount {
   /** The same in each count of these things. */

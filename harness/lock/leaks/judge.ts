@@ -8,6 +8,7 @@ import type { LeakTest, WaiterFigures } from "../../results/leak-schema.ts";
 import { describeLeak } from "../../results/leak-texts.ts";
 import { decidePassedOrUntested } from "../../verdict/evidence.ts";
 import type { Property } from "../../verdict/property.ts";
+import { mergePropertyResults } from "../../verdict/verdict.ts";
 import { provenCause } from "../checks/checker.ts";
 import { progressChecker } from "../checks/progress.ts";
 import { NO_LEAK } from "./terms.ts";
@@ -24,7 +25,7 @@ export function judgeLongUse(leaks: readonly LeakTest[], waiters: readonly Waite
   const findings = [...leaks.flatMap(listLeakFindings), ...waiters.flatMap(listLostWakeUp)];
   return {
     findings,
-    properties: [...leaks.flatMap(listUnviolated), ...findings.map(toViolation)],
+    properties: mergePropertyResults([...leaks.flatMap(listUnviolated), ...findings.map(toViolation)]),
     leftOut: leaks.flatMap(({ gaps }) => gaps.map((gap) => `leaks of ${gap}`)),
   };
 }

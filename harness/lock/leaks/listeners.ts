@@ -10,8 +10,9 @@ let onListener: OnListener | undefined;
 /**
  * Patches the methods that add a listener. `once` and `prependOnceListener` call these. Call it before any library
  * loads, because ioredis copies EventEmitter's methods instead of inheriting them.
+ * @param copies the prototypes that have already copied them
  */
-export function interceptListeners(): void {
+export function interceptListeners(copies: readonly object[] = []): void {
   const intercept = (add: (...args: never[]) => unknown) =>
     function (this: Emitter, ...args: [EventName, object]): unknown {
       const result = Reflect.apply(add, this, args);
@@ -20,7 +21,8 @@ export function interceptListeners(): void {
     };
   const on = intercept(EventEmitter.prototype.on);
   const prependListener = intercept(EventEmitter.prototype.prependListener);
-  Object.assign(EventEmitter.prototype, { on, addListener: on, prependListener });
+  for (const prototype of [EventEmitter.prototype, ...copies])
+    Object.assign(prototype, { on, addListener: on, prependListener });
   Object.assign(EventTarget.prototype, { addEventListener: intercept(EventTarget.prototype.addEventListener) });
 }
 

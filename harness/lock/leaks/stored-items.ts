@@ -5,10 +5,10 @@ import { estimateBytes } from "../../simulation/redis/memory.ts";
 import type { CommandLine } from "../../simulation/redis/model.ts";
 import { Stream } from "../../simulation/redis/stream.ts";
 import { mean } from "../../statistics/quantiles.ts";
-import { lockName } from "../plan/lock-name.ts";
 import { createCounterTest, inferKeyTemplates } from "../trace/key-templates.ts";
-import { type DirectCalls, KEY_PREFIX } from "../virtual/direct-calls.ts";
+import type { DirectCalls } from "../virtual/direct-calls.ts";
 import { findMostFrequent, type ResourceCount } from "./count.ts";
+import { toKeyPattern } from "./key-pattern.ts";
 
 /** A key, with the last command that changed it. */
 interface StoredKey {
@@ -23,16 +23,8 @@ interface StoredKey {
 }
 
 const INCREMENT = /^(H|Z)?INCR/;
-const NAME = new RegExp(`${RegExp.escape(lockName("k"))}\\d+`, "g");
 
-/** Replaces the lock's name and any id in a key with `*`. */
-const toPattern = (key: string): string =>
-  key
-    .replaceAll(KEY_PREFIX, "")
-    .replace(NAME, "*")
-    .replace(/[\w-]*\d[\w-]*|[\w-]{21,}/g, "*");
-
-const findPattern = (keys: readonly string[]): string => findMostFrequent(keys.slice(-100).map(toPattern)) ?? "";
+const findPattern = (keys: readonly string[]): string => findMostFrequent(keys.slice(-100).map(toKeyPattern)) ?? "";
 
 const meanBytes = (keys: readonly StoredKey[]): number =>
   Math.round(mean(keys.map(({ key, entry }) => estimateBytes(key, entry.value))) ?? 0);
@@ -87,13 +79,22 @@ export class StoredItems {
   listKept(callCount: number): KeptKeys[] {
     const nowMs = this.calls.servers[0]!.process.wallMs();
     const kept = this.listLiveKeys().filter(({ entry, isCounter }) => isCounter || entry.expiresAtMs !== NEVER);
-    return [...Map.groupBy(kept, ({ key }) => toPattern(key))]
+    return [...Map.groupBy(kept, ({ key }) => toKeyPattern(key))]
       .filter(([, keys]) => keys.length >= callCount / 10)
       .map(([pattern, keys]) => {
         const { expiresAtMs } = keys.at(-1)!.entry;
         const ttlMs = expiresAtMs === NEVER ? undefined : expiresAtMs - nowMs;
         return { pattern, perCall: keys.length / callCount, bytes: meanBytes(keys), ttlMs };
       });
+  }
+
+  /** The number of members of each key without a TTL, by the key's pattern. */
+  countMembersByPattern(): Map<string, number> {
+    return new Map(
+      this.listLiveKeys().flatMap(({ key, entry: { value, expiresAtMs } }) =>
+        typeof value === "string" || expiresAtMs !== NEVER ? [] : [[toKeyPattern(key), countMembers(value)]],
+      ),
+    );
   }
 
   private noteChange(id: string, key: string, entry: StoredEntry | undefined): void {
@@ -138,7 +139,7 @@ function countMembersOf({ key, command, entry: { value } }: StoredKey): Resource
   const count = countMembers(value);
   const describe = () => ({
     what: "members" as const,
-    command: `${command} ${toPattern(key)}`,
+    command: `${command} ${toKeyPattern(key)}`,
     bytes: Math.round(estimateBytes(key, value) / count),
   });
   return [{ id: `members of ${key}`, resource: "keys", count, describe }];

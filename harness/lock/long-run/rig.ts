@@ -1,7 +1,5 @@
 // The servers and workers on which the rounds of a long real run follow each other.
 import { join } from "node:path";
-import { Redis } from "ioredis";
-import { ioredisOptions, type LockNode } from "../../contracts/lock-adapter.ts";
 import type { LockPlan } from "../../contracts/lock-plan.ts";
 import { lastErrorLine } from "../../core/errors.ts";
 import { makeFolders, withStorageErrors } from "../../core/storage-error.ts";
@@ -11,17 +9,23 @@ import { JOURNALS_FOLDER } from "../../history/journal.ts";
 import { readInfoField } from "../../redis/server-info.ts";
 import type { BenchmarkCrash, MemoryUse } from "../../results/lock-schema.ts";
 import { sum } from "../../statistics/sums.ts";
+import { ServerCensus } from "../leaks/server-census.ts";
 import { externalKillError } from "../messages.ts";
 import { listArmRounds, type PlannedArmRound, startWorkersForRound } from "../run/planned-rounds.ts";
 import { runRealRound } from "../run/real-round.ts";
 import { type ServerSetOptions, startServerSets } from "../run/resources.ts";
 import { type EarlyEnd, earlyEnd } from "../run/run.ts";
 import type { RunServers } from "../run/run-servers.ts";
+import type { StartWorkerProcess } from "../run/worker-process.ts";
+import { hasReplicas, keepsKeys, QUEUE_DB, withGentleReset } from "./gentle-reset.ts";
+import type { ResourcesInUse } from "./lock-growth.ts";
 import { StandingWorkers } from "./standing-workers.ts";
 
 interface RigOptions extends ServerSetOptions {
   /** CLOCK_MONOTONIC at the start, ns, decimal. */
   startedAtMonotonicNs: string;
+  /** True to count what the locks leave behind. */
+  countsResources: boolean;
 }
 
 /** A set of servers, with the id that prefixes its keys. */
@@ -49,6 +53,7 @@ export class LongRunRig {
   private readonly lanes: readonly Lane[];
   private readonly workers: StandingWorkers;
   private readonly end: EarlyEnd;
+  private readonly censuses = new Map<Lane, ServerCensus>();
   private crashes: BenchmarkCrash[] = [];
 
   static async start(options: RigOptions): Promise<LongRunRig> {
@@ -110,6 +115,19 @@ export class LongRunRig {
     return new Map(await Promise.all(entries));
   }
 
+  /** Counts what the workers and the server of each lock and baseline hold between two rounds. */
+  async countResources(): Promise<Map<string, ResourcesInUse>> {
+    const { plan } = this.options;
+    // The keys of several locks on one server cannot be told apart.
+    const hasOwnServer = this.lanes.length > 1 || plan.arms.filter(({ role }) => role === "lock").length === 1;
+    const entries = plan.arms.map(async ({ name, role }, index): Promise<[string, ResourcesInUse]> => {
+      const countsKeys = role === "lock" && hasOwnServer && keepsKeys(plan);
+      const server = countsKeys ? await this.countInServer(this.laneOf(index)) : undefined;
+      return [name, { workers: await this.workers.countResources(name), server }];
+    });
+    return new Map(await Promise.all(entries));
+  }
+
   async close(): Promise<void> {
     this.workers.close();
     await Promise.all(this.lanes.map(({ servers }) => servers.close()));
@@ -119,43 +137,22 @@ export class LongRunRig {
     return this.lanes[armIndex] ?? this.lanes[0]!;
   }
 
+  /** Undefined if the server is down, or refuses a command. A lock on several servers writes the same to each. */
+  private countInServer(lane: Lane): Promise<ResourcesInUse["server"]> {
+    const census = this.censuses.getOrInsertComputed(lane, () => new ServerCensus());
+    const counting = census.count(lane.servers.topology.nodes[0]!.admin, QUEUE_DB).catch(() => undefined);
+    return awaitWithTimeout(INFO_LIMIT_MS, counting, () => undefined);
+  }
+
+  private readonly startProcess: StartWorkerProcess = ({ assignment, ...options }) =>
+    this.workers.start({ ...options, assignment: { ...assignment, countsResources: this.options.countsResources } });
+
   private async playRound(armRound: PlannedArmRound, lane: Lane, folder: string): Promise<void> {
-    const setup = { ...this.options, ...lane, folder, startProcess: this.workers.start };
+    const setup = { ...this.options, ...lane, folder, startProcess: this.startProcess };
     const workers = startWorkersForRound(armRound, setup);
     workers.broken.catch(this.end.breakOff);
     await runRealRound(armRound, { ...setup, ...this.end, workers, onPhase() {} });
   }
-}
-
-/** Replicated servers get their first roles back after each round, which a client would take for a fault. */
-const hasReplicas = ({ topology }: LockPlan): boolean => ["replicated", "sentinel", "cluster"].includes(topology);
-
-/** The database of a queue on the lock's server, so that it can be emptied without touching the lock's keys. */
-const QUEUE_DB = 1;
-
-/**
- * Makes the run's own servers keep their scripts between rounds, because a lock that stays connected has loaded them.
- * They also keep the lock's keys, so that leaked keys add up, unless the next round would use the same names.
- */
-function withGentleReset(servers: RunServers, plan: LockPlan): RunServers {
-  if (plan.topology === "external" || hasReplicas(plan)) return servers;
-  const { ofWorkers, direct } = servers.queueNodes(plan);
-  const queueNodes = { ofWorkers: { ...ofWorkers, db: QUEUE_DB }, direct: { ...direct, db: QUEUE_DB } };
-  const hasNewNames = plan.load.kind === "open" && plan.load.keys === "per-job";
-  return {
-    ...servers,
-    queueNodes: () => queueNodes,
-    async empty() {
-      await flushDatabase(queueNodes.direct);
-      if (!hasNewNames) await Promise.all(servers.topology.nodes.map(({ admin }) => admin.flushall()));
-    },
-  };
-}
-
-async function flushDatabase(node: LockNode): Promise<void> {
-  const client = new Redis(ioredisOptions(node));
-  client.on("error", () => {});
-  await client.flushdb().finally(() => client.disconnect());
 }
 
 const INFO_LIMIT_MS = 2_000;

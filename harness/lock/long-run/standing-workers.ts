@@ -1,4 +1,5 @@
 import type { MemoryUse } from "../../results/lock-schema.ts";
+import type { Levels } from "../leaks/count.ts";
 import type { WorkerAssignment, WorkerExit } from "../messages.ts";
 import { type ConnectedProcess, type StartWorkerProcess, startWorkerProcess } from "../run/worker-process.ts";
 
@@ -45,6 +46,16 @@ export class StandingWorkers {
       workerHeapBytes: Math.max(...usages.map(({ heapUsed }) => heapUsed)),
       workerRssBytes: Math.max(...usages.map(({ rss }) => rss)),
     };
+  }
+
+  /** What each idle worker of a lock holds, by its process id. */
+  async countResources(arm: string): Promise<Map<number | undefined, Levels>> {
+    const counted = new Map<number | undefined, Levels>();
+    for (const { process } of [...this.idle.values()].filter((worker) => worker.arm === arm)) {
+      const levels = await process.countResources().catch(() => undefined);
+      if (levels) counted.set(process.pid, levels);
+    }
+    return counted;
   }
 
   close(): void {

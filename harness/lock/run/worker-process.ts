@@ -19,6 +19,7 @@ import type { LockCallCounts } from "../benchmark/count-calls.ts";
 import type { LockCallSchedule, TimedLockCycle } from "../benchmark/time-calls.ts";
 import type { TimedJobs, TimeSliceSchedule } from "../benchmark/time-jobs.ts";
 import { hostNameFlag, hostNameOf } from "../host-name.ts";
+import type { Levels } from "../leaks/count.ts";
 import {
   externalKillError,
   type OrchestratorFunctions,
@@ -98,6 +99,8 @@ export interface ConnectedProcess extends ProcessHandle {
   onExit: (exit: WorkerExit) => void;
   /** The process's memory after a garbage collection. */
   readMemory(): Promise<NodeJS.MemoryUsage>;
+  /** Undefined unless its assignment has `countsResources`. */
+  countResources(): Promise<Levels | undefined>;
 }
 
 /** How long a worker may take to answer, ms. It is long, because the machine may be busy. */
@@ -268,6 +271,7 @@ export function connectProcess(host: ProcessHandle): ConnectedProcess {
     onBreach: () => {},
     onExit: () => {},
     readMemory: () => awaitWorkerReply(channel.call("readMemory")),
+    countResources: () => awaitWorkerReply(channel.call("countResources")),
   });
   void host.exited.then((exit) => connected.onExit(exit));
   return connected;

@@ -52,6 +52,8 @@ import {
   runInLockContext,
   stopRedirectingConnections,
 } from "../call/redirect-real.ts";
+import type { Levels } from "../leaks/count.ts";
+import type { WorkerCensus } from "../leaks/worker-census.ts";
 import {
   exitOnJournalError,
   type OrchestratorFunctions,
@@ -97,6 +99,7 @@ export class LockWorker {
   private hasOwnClient = false;
   /** In a long run: the modules of the previous round, whose `createLock` returns the same lock if that is kept. */
   private kept: WorkloadModules | undefined;
+  private census: WorkerCensus | undefined;
   private connected: ConnectedWorker | undefined;
   private baselineLock: Lock | undefined;
   private reference: BenchmarkCaller | undefined;
@@ -121,6 +124,7 @@ export class LockWorker {
     // The process may have been started for a round that saved memory.
     if (process.execArgv.includes(SMALL_HEAP_FLAG)) keepHeapSmall(assignment.savesMemory === true);
     this.summarise = talliesCycles(assignment.plan) ? await loadHistograms() : undefined;
+    if (assignment.countsResources) this.census ??= new (await import("../leaks/worker-census.ts")).WorkerCensus();
     const { lock } = assignment.arm;
     // Only the user's modules have source maps.
     if (![lock, assignment.plan.job, assignment.plan.queue].every(isBuiltInWorkload))
@@ -279,6 +283,10 @@ export class LockWorker {
   readMemory(): NodeJS.MemoryUsage {
     collectGarbage();
     return process.memoryUsage();
+  }
+
+  countResources(): Levels | undefined {
+    return this.census?.count();
   }
 
   /** Does nothing: the answer shows that the process runs. */
