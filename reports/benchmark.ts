@@ -1,11 +1,20 @@
 import type { Benchmark, BenchResult } from "../harness/results/bench-schema.ts";
 import type { ConvergeResult } from "../harness/results/converge-schema.ts";
-import { listExportedLatencies } from "../harness/results/lock-metrics.ts";
-import type { ArmResult, Latency, LockResult, SweepPoint } from "../harness/results/lock-schema.ts";
+import { allConvergeFigures, convergeFigures } from "../harness/results/figures/converge.ts";
+import { type Aggregate, listAggregates, readAggregate } from "../harness/results/figures/figure.ts";
+import { listMeasuredFigures } from "../harness/results/figures/lock.ts";
+import {
+  collectLockMeasurements,
+  type LockFigure,
+  type LockFigureSource,
+  sourceOfRounds,
+} from "../harness/results/figures/lock-figure.ts";
+import type { LockResult } from "../harness/results/lock-schema.ts";
 import type { Result } from "../harness/results/result-schema.ts";
 import type { BuiltInReporter } from "./document.ts";
 import { formatBenchmarkRatio } from "./documents/bench.ts";
 import { describeParallelism } from "./summary/converge.ts";
+import { type MeasuredArm, spreadOverRounds } from "./summary/figure-columns.ts";
 import { formatSweptValue } from "./summary/sweep.ts";
 
 export const benchmarkReporter: BuiltInReporter = {
@@ -32,80 +41,80 @@ function entriesOf(result: Result): BenchmarkEntry[] | undefined {
   }
 }
 
-/**
- * Builds a lock run's entries for benchmark.json: each lock's latencies and throughput cost. Percentiles with too few
- * samples are omitted.
- */
+/** Builds a lock run's entries for benchmark.json. Percentiles with too few samples are omitted. */
 export function lockBenchmarkEntries(result: LockResult): BenchmarkEntry[] {
   const { arms, sweep, environment, seed } = result;
   const extra = `seed ${seed}, ${environment.cpu}, ${environment.cores} cores, Node ${environment.node}, Redis ${environment.redis?.version ?? "none"}`;
-  const measured = sweep?.points.map((point) => ({
-    ...point,
-    name: `${point.name} at ${formatSweptValue(sweep.of, point.value)}`,
-  }));
-  return (measured ?? arms)
+  const ofRun = arms
     .filter(({ role }) => role === "lock")
-    .flatMap((arm) => [...armEntries(arm)])
-    .concat(listExportedLatencies(result).flatMap(latencyEntries))
-    .map((entry) => ({ ...entry, extra }));
+    .flatMap((arm) => {
+      const from = collectLockMeasurements(result, arm);
+      // The rounds of a sweep's result are those of one step.
+      const figures = listMeasuredFigures(from).filter(({ phase }) => !sweep || phase !== "rounds");
+      return lockEntries(arm.name, figures, from, arm);
+    });
+  const ofSteps = (sweep?.points ?? [])
+    .filter(({ role }) => role === "lock")
+    .flatMap((point) => {
+      const from = sourceOfRounds(point, point);
+      return lockEntries(
+        `${point.name} at ${formatSweptValue(sweep!.of, point.value)}`,
+        listMeasuredFigures(from),
+        from,
+        point,
+      );
+    });
+  return [...ofRun, ...ofSteps].map((entry) => ({ ...entry, extra }));
 }
 
-const latencyEntries = ({ arm, name, latency }: { arm: string; name: string; latency: Latency }): BenchmarkEntry[] =>
-  percentiles.flatMap(([percentile, key, needed]) => {
-    const value = latency[key];
-    return value === null || latency.count < needed ? [] : { name: `${arm}: ${name} ${percentile}`, unit: "ms", value };
+function lockEntries(
+  owner: string,
+  figures: readonly LockFigure[],
+  from: LockFigureSource,
+  arm: MeasuredArm,
+): BenchmarkEntry[] {
+  return figures.flatMap(listAggregates).flatMap((aggregate) => {
+    const { figure, name } = aggregate;
+    const value = readAggregate(aggregate, from);
+    const isOfRounds = figure.phase === "rounds";
+    const hasBenchmark = figures.some((other) => other !== figure && other.name === figure.name);
+    const range = isOfRounds && figure.type !== "count" ? spreadOverRounds(aggregate, arm) : undefined;
+    const fullName = `${owner}: ${name}${isOfRounds && hasBenchmark ? " in the rounds" : ""}`;
+    return value === undefined ? [] : toEntry(fullName, aggregate, value, range);
   });
-
-function* armEntries(arm: ArmResult | SweepPoint): Generator<BenchmarkEntry> {
-  const kinds: [string, (figures: Pick<ArmResult, "acquire" | "acquireOutsideFaults" | "response">) => Latency][] = [
-    ["acquire", ({ acquire }) => acquire],
-    ["acquire outside faults", ({ acquireOutsideFaults }) => acquireOutsideFaults],
-    ["response", ({ response }) => response],
-  ];
-  for (const [kind, pick] of kinds) {
-    const latency = pick(arm);
-    for (const [percentile, key, needed] of percentiles) {
-      const value = latency[key];
-      if (value === null || latency.count < needed) continue;
-      const range = spread(arm.rounds.map((round) => pick(round)[key]).filter((ms) => ms !== null));
-      yield {
-        name: `${arm.name}: ${kind} ${percentile}`,
-        unit: "ms",
-        value,
-        range,
-      };
-    }
-  }
-  const { offered, executed } = arm.jobs;
-  if (offered > 0)
-    yield { name: `${arm.name}: jobs offered but not executed`, unit: "%", value: (1 - executed / offered) * 100 };
-  if (arm.cyclesPerSecond)
-    yield { name: `${arm.name}: acquire and release`, unit: "µs/cycle", value: 1e6 / arm.cyclesPerSecond };
 }
 
-const percentiles = [
-  ["P50", "p50Ms", 100],
-  ["P90", "p90Ms", 100],
-  ["P99", "p99Ms", 1000],
-] as const;
-
-/**
- * Exports each CRDT's search speed as time per schedule, because the benchmark format treats smaller values as better.
- */
 function convergeEntries(result: ConvergeResult): BenchmarkEntry[] {
   const { crdts, seed, environment } = result;
-  return crdts
-    .filter(({ mutant, schedulesPerSecond }) => mutant === undefined && schedulesPerSecond > 0)
-    .map(({ name, schedulesPerSecond, speeds = [] }) => {
-      const range = spread(speeds.filter((speed) => speed > 0).map((speed) => 1e6 / speed));
-      return {
-        name: `${name}: schedule`,
-        unit: "µs",
-        value: 1e6 / schedulesPerSecond,
-        range,
-        extra: `seed ${seed}, ${describeParallelism(result)}, ${environment.cpu}, Node ${environment.node}`,
-      };
-    });
+  const extra = `seed ${seed}, ${describeParallelism(result)}, ${environment.cpu}, Node ${environment.node}`;
+  return crdts.flatMap((crdt) =>
+    allConvergeFigures.flatMap(listAggregates).flatMap((aggregate) => {
+      const value = readAggregate(aggregate, crdt);
+      const samples = aggregate.figure === convergeFigures.schedules ? crdt.speeds : undefined;
+      const entries = value === undefined ? [] : toEntry(`${crdt.name}: ${aggregate.name}`, aggregate, value, samples);
+      return entries.map((entry) => ({ ...entry, extra }));
+    }),
+  );
+}
+
+/** The format treats smaller as better, so a rate becomes a time, and a share becomes what is missing from it. */
+function toEntry(
+  name: string,
+  { unit, better }: Pick<Aggregate<unknown>, "unit" | "better">,
+  value: number,
+  samples: readonly number[] = [],
+): BenchmarkEntry[] {
+  const usPerUnit = unit === "jobs/min" ? 60e6 : 1e6;
+  const converted =
+    better === "lower"
+      ? { unit, of: (number: number) => number }
+      : unit.includes("/")
+        ? { unit: "µs each", of: (number: number) => usPerUnit / number }
+        : { unit: "below 1", of: (number: number) => 1 - number };
+  const range = spread(samples.map(converted.of).filter(Number.isFinite));
+  return Number.isFinite(converted.of(value))
+    ? [{ name, unit: converted.unit, value: converted.of(value), range }]
+    : [];
 }
 
 /** Exports microbenchmark results. Rates are converted to times, because the format treats smaller as better. */

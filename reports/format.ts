@@ -183,3 +183,7 @@ export function formatRunFolderPath({ folder, cwd }: Pick<ReporterContext, "fold
 /** Turns a title into a clause by lowercasing its first word, unless that is a name such as Redis. */
 export const lowerFirstWord = (title: string): string =>
   title.replace(/^(The|An?|Two|Too|No|Nobody|Jobs|One)\b/, (word) => word.toLowerCase());
+
+/** A figure's name within a sentence. Acronyms, Redis and the names of locks keep their case. */
+export const lowerFigureName = (name: string): string =>
+  name.includes(": ") ? name : name.replace(/^(?!Redis)[A-Z](?=[a-z])/, (letter) => letter.toLowerCase());

@@ -1,11 +1,12 @@
 import type { ArmResult, LockResult } from "../../harness/results/lock-schema.ts";
 import { escapeHtml } from "../../reports/format.ts";
 import {
-  formatLoadMetric,
-  hotKeyMetrics,
-  loadMetricLabel,
+  type FigureColumn,
+  formatColumn,
+  listColumns,
+  readColumn,
   spreadOverRounds,
-} from "../../reports/summary/load-figures.ts";
+} from "../../reports/summary/figure-columns.ts";
 import { table } from "./markdown.ts";
 import { LOCKS_ON_PAGE } from "./matrix-page.ts";
 
@@ -15,25 +16,26 @@ const SETTING = "lock --virtual --rate max --keys 1 --hold 10ms --topology redlo
 
 export const contentionArguments = [...SETTING.split(" "), "--lock", LOCKS_ON_PAGE.join(",")];
 
-const { grants, share, grantP99, fairness, starvation, commands } = hotKeyMetrics;
+const findColumn = (name: string): FigureColumn => listColumns("hot keys").find((column) => column.name === name)!;
+const [share, fairness] = [findColumn("share"), findColumn("fairness")];
 
 const fairestFirst = (arms: readonly ArmResult[]): ArmResult[] =>
-  arms.toSorted((a, b) => (fairness.read(b) ?? 0) - (fairness.read(a) ?? 0));
+  arms.toSorted((a, b) => (readColumn(fairness, b) ?? 0) - (readColumn(fairness, a) ?? 0));
 
 /** The contention results in `docs/locks.md`. @param matrixPage that page's fault matrix */
 export function contentionPart({ arms, tool, environment }: LockResult, matrixPage: string): string {
-  const figures = [grants, grantP99, starvation, fairness, commands];
+  const figures = ["cycles", "grant.p99", "starvation", "fairness", "commands"].map(findColumn);
   const rows = fairestFirst(arms).map((arm) => [
     arm.name,
     describeWaiting(arm),
-    ...figures.map((figure) => formatLoadMetric(figure, arm)),
+    ...figures.map((figure) => formatColumn(figure, arm)),
     findHeldScenarios(matrixPage, arm.name),
   ]);
   return `${[
     "### Contention results",
     `Measured with \`npx harness ${SETTING}\` for each \`--lock\`, with Holdfast ${tool.version} on Node ${environment.node} (\`npm run docs:locks\`).`,
     `![Key utilization and fairness of each lock](${PLOT_FILE})`,
-    table(["lock", "Who retries", ...figures.map(loadMetricLabel), "Cases passed"], rows),
+    table(["lock", "Who retries", ...figures.map(({ label }) => label), "Cases passed"], rows),
   ].join("\n\n")}\n`;
 }
 
@@ -70,10 +72,10 @@ export function contentionPlot({ arms }: LockResult): string {
         `<path d="M${x(value)} ${TOP}V${bottom}" stroke="#dcdfdb"/><text x="${x(value)}" y="${bottom + 16}" text-anchor="middle">${figure === share ? `${100 * value}%` : value}</text>`,
     );
     const bars = sorted.map((arm, row) => {
-      const [low, high] = spreadOverRounds(figure, arm.rounds) ?? [0, 0];
-      return `<path d="M${left} ${middle(row)}H${x(figure.read(arm) ?? 0)}" stroke="#6aa5e0" stroke-width="12"/><path d="M${x(low)} ${middle(row)}H${x(high)}" stroke="#191d21" stroke-width="2"/>`;
+      const [low, high] = spreadOverRounds(figure, arm) ?? [0, 0];
+      return `<path d="M${left} ${middle(row)}H${x(readColumn(figure, arm) ?? 0)}" stroke="#6aa5e0" stroke-width="12"/><path d="M${x(low)} ${middle(row)}H${x(high)}" stroke="#191d21" stroke-width="2"/>`;
     });
-    return [`<text x="${left}" y="22" font-weight="600">${loadMetricLabel(figure)}</text>`, ...ticks, ...bars];
+    return [`<text x="${left}" y="22" font-weight="600">${figure.label}</text>`, ...ticks, ...bars];
   });
   const [width, height] = [NAMES + 2 * PANEL + GAP + 30, bottom + 46];
   return `${[

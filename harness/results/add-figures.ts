@@ -1,6 +1,7 @@
 import { mergeLatencies } from "../statistics/histogram.ts";
 import { rateOverRounds } from "../statistics/intervals.ts";
 import { addCountsByName, sum, sumFields } from "../statistics/sums.ts";
+import { allLockFigures } from "./figures/lock.ts";
 import type {
   ArmFigures,
   FailoverFigures,
@@ -67,7 +68,19 @@ const MERGES: { [Name in keyof Required<ArmFigures>]: Merge<ArmFigures[Name]> } 
   hotKeys: ifInEveryRound(addHotKeys),
   machine: ifInEveryRound(addMachineUsages),
   failover: ifInAnyRound(addFailovers),
+  coldCalls: ifInAnyRound(addCounts),
+  figures: ifInEveryRound(addNamedFigures),
 };
+
+function addNamedFigures(rounds: readonly Record<string, number>[], mean: Mean): Record<string, number> {
+  const entries = allLockFigures.flatMap(({ name, merge }): [string, number][] => {
+    const values = rounds.map((round) => round[name]);
+    const known = values.filter((value) => value !== undefined);
+    if (merge === undefined || known.length === 0) return [];
+    return [[name, { sum: addCounts(known, mean), max: Math.max(...known), mean: mean(values) ?? 0 }[merge]]];
+  });
+  return Object.fromEntries(entries);
+}
 
 /**
  * Merges the figures of several rounds, from one run or several. Distributions and counts are exact.
@@ -99,16 +112,24 @@ function addUsages(rounds: readonly RedisUsage[]): RedisUsage {
 }
 
 /**
- * Merges the per-round metrics of workers that compete for a few keys. Fairness is averaged over the rounds, because
- * each round has new workers.
+ * Merges the figures of workers that compete for a few keys. Fairness is averaged over the rounds. A worker that gets
+ * no grant in consecutive rounds has waited for all of them.
  */
 function addHotKeys(rounds: readonly HotKeyFigures[], mean: Mean): HotKeyFigures {
+  let starvingMs: Record<string, number> = {};
+  let longestStarvationMs = 0;
+  for (const round of rounds) {
+    const starving = Object.entries(round.starvingMs ?? {});
+    starvingMs = Object.fromEntries(starving.map(([worker, ms]) => [worker, ms + (starvingMs[worker] ?? 0)]));
+    longestStarvationMs = Math.max(longestStarvationMs, round.longestStarvationMs, ...Object.values(starvingMs));
+  }
   return {
     meanHoldMs: mean(rounds.map(({ meanHoldMs }) => meanHoldMs)),
     shareOfCeiling: mean(rounds.map(({ shareOfCeiling }) => shareOfCeiling)) ?? 0,
     handOver: mergeLatencies(rounds.map(({ handOver }) => handOver)),
     fairness: mean(rounds.map(({ fairness }) => fairness)),
-    longestStarvationMs: Math.max(...rounds.map(({ longestStarvationMs }) => longestStarvationMs)),
+    longestStarvationMs,
+    starvingMs,
     ...sumFields(rounds, "retries"),
   };
 }
@@ -136,23 +157,6 @@ function addMachineUsages(rounds: readonly MachineUsage[], mean: Mean): MachineU
     ...sumFields(rounds, "workerCpuMs"),
   };
 }
-
-/**
- * Divides a total by the executed jobs. With `--rate max`, divides by the acquires, or by the grants if workers compete
- * for keys.
- */
-export function averagePerJob(
-  total: number | undefined,
-  { jobs, acquire, grant, hotKeys }: ArmFigures,
-): number | undefined {
-  const cycles = hotKeys ? (grant?.count ?? 0) : acquire.count;
-  const done = jobs.offered > 0 ? jobs.executed : cycles;
-  return total === undefined || done === 0 ? undefined : total / done;
-}
-
-/** The lock's Redis commands per job, or undefined if they were not counted. */
-export const commandsPerJob = (figures: ArmFigures): number | undefined =>
-  averagePerJob(figures.redisUsage?.commands, figures);
 
 function addContention(rounds: readonly LockContentionMetrics[]): LockContentionMetrics {
   const traced = rounds.flatMap(({ commandsPerHold }) => commandsPerHold ?? []);

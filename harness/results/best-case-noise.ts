@@ -1,5 +1,5 @@
-// Shared by the lock worker and `harness compare`. It is not in lock-metrics.ts, so that a worker need not load that
-// module.
+// Shared by the lock worker and `harness compare`. It is not in the list of figures, so that a worker need not load
+// that list.
 
 import type { BestCaseCost } from "./lock-schema.ts";
 

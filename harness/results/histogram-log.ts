@@ -1,6 +1,7 @@
 import { repairHdrHistogramHeader } from "../statistics/histogram.ts";
-import { listExportedLatencies } from "./lock-metrics.ts";
-import type { ArmFigures, Latency, LockResult } from "./lock-schema.ts";
+import { allLockFigures } from "./figures/lock.ts";
+import { collectLockMeasurements, type LockFigureSource, sourceOfRounds } from "./figures/lock-figure.ts";
+import type { Latency, LockResult } from "./lock-schema.ts";
 
 /**
  * HdrHistogram's log format, version 1.3. It is made from the result, which has the latencies of all steps of a sweep.
@@ -50,9 +51,13 @@ function writeHistogramLog(result: LockResult): string {
 
 const inSeconds = (ms: number): string => (ms / 1_000).toFixed(3);
 
-function listLatencies(figures: ArmFigures): Record<string, Latency | undefined> {
-  const { acquire, grant, response, service, hotKeys } = figures;
-  return { acquire, grant, response, service, "hand-over": hotKeys?.handOver };
+/** The latencies of the rounds, or of the benchmarks, by their tags. */
+function listLatencies(from: LockFigureSource, { ofRounds }: { ofRounds: boolean }): Interval["latencies"] {
+  const entries = allLockFigures.flatMap((figure): [string, Latency | undefined][] => {
+    if (figure.type !== "latency" || (figure.phase === "rounds") !== ofRounds) return [];
+    return [[ofRounds ? figure.name : `${figure.name} benchmark`, figure.read(from)]];
+  });
+  return Object.fromEntries(entries);
 }
 
 /** Lists the rounds chronologically. A sweep's steps share no clock, so their rounds are placed back to back. */
@@ -65,7 +70,12 @@ function listIntervals({ arms, plan, sweep }: LockResult): Interval[] {
       const last = intervals.at(-1);
       const nextMs = last ? last.startMs + last.lengthMs : 0;
       const startMs = sweep || figures.loadStartNs === undefined ? nextMs : figures.loadStartNs / 1e6;
-      intervals.push({ name, startMs, lengthMs, latencies: listLatencies(figures) });
+      intervals.push({
+        name,
+        startMs,
+        lengthMs,
+        latencies: listLatencies(sourceOfRounds(figures, arm), { ofRounds: true }),
+      });
     }
   }
   return intervals.sort((a, b) => a.startMs - b.startMs);
@@ -74,8 +84,11 @@ function listIntervals({ arms, plan, sweep }: LockResult): Interval[] {
 /** A result does not record when its benchmarks began, so they are placed after the rounds. */
 function listBenchmarks(result: LockResult, rounds: readonly Interval[]): Interval[] {
   const startMs = Math.max(0, ...rounds.map((round) => round.startMs + round.lengthMs));
-  return listExportedLatencies(result).map(({ arm, name, latency }) => {
-    const perSecond = result.latency?.find((one) => one.arm === arm)?.perSecond ?? 0;
-    return { name: arm, startMs, lengthMs: (1_000 * latency.count) / perSecond, latencies: { [name]: latency } };
+  return result.arms.flatMap((arm) => {
+    const from = collectLockMeasurements(result, arm);
+    return Object.entries(listLatencies(from, { ofRounds: false })).map(([tag, latency]) => {
+      const lengthMs = (1_000 * (latency?.count ?? 0)) / (from.latency?.perSecond ?? 1);
+      return { name: arm.name, startMs, lengthMs, latencies: { [tag]: latency } };
+    });
   });
 }

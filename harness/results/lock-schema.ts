@@ -2,6 +2,7 @@ import { z } from "zod";
 import { changedDefaultSchema, hotKeysSchema } from "../contracts/lock-plan.ts";
 import { propertySchema, propertyTableFields } from "../verdict/property.ts";
 import { warningSchema } from "../verdict/warnings.ts";
+import { assertionResultSchema } from "./assertion-schema.ts";
 import { commonResultFields, findingSchema } from "./common-schema.ts";
 import { defectSchema } from "./explore-schema.ts";
 import { longUseFields } from "./leak-schema.ts";
@@ -141,8 +142,10 @@ const hotKeyFiguresSchema = z.object({
    * were no grants.
    */
   fairness: z.number().nullable(),
-  /** The longest wait for a key during the load. A wait without a grant counts, too. */
+  /** The longest wait for a key. A wait without a grant counts, too. */
   longestStarvationMs: z.number(),
+  /** For each worker that got no grant in the latest rounds: the length of those rounds. */
+  starvingMs: z.record(z.string(), z.number()).optional(),
   /** How often a worker asked again, because acquire had returned without a grant. */
   retries: z.int(),
 });
@@ -178,36 +181,20 @@ const failoverFiguresSchema = z.object({
   detectMs: z.array(z.number()).optional(),
 });
 
-/** One limit of `--assert`, judged for one lock. */
-const assertionResultSchema = z.object({
-  arm: z.string(),
-  /** The limit as written, such as `acquire.p99<5ms`. It is also the name of its property. */
-  text: z.string(),
-  figure: z.string(),
-  operator: z.enum(["<", "<=", ">", ">="]),
-  limit: z.number(),
-  /** The unit of `limit` and `value`. A share goes from 0 to 1. */
-  unit: z.enum(["ms", "share", "jobs/min", "jobs/s", ""]),
-  /** null if the figure was not measured. */
-  value: z.number().nullable(),
-  state: z.enum(["held", "violated", "not tested"]),
-  message: z.string(),
-});
-
 const armFiguresSchema = z.object({
   jobs: jobCountsSchema,
   /** The jobs that were completed during the load, divided by its length. */
   throughputPerMin: z.number(),
   /** The growth of the job backlog during the load. */
   backlog: backlogSchema.optional(),
-  /** For each job that got the lock: the time from its first call of acquire to its first grant. */
+  /** For each job: the time from its first call of acquire to its first grant, or to the end of its wait. */
   grant: latencySchema.optional(),
   /** The lock's load on Redis. Absent if the lock's commands cannot be distinguished from other traffic. */
   redisUsage: redisUsageSchema.optional(),
   acquire: latencySchema,
   /**
-   * The acquire latency, excluding calls during an injected pause or the burst of jobs that follows it. If
-   * `acquireInBursts` is absent, bursts are included here.
+   * The calls for a free key, except during a pause or an outage and the burst of jobs after it. If `acquireInBursts`
+   * is absent, bursts are included here.
    */
   acquireOutsideFaults: latencySchema,
   /**
@@ -215,7 +202,7 @@ const armFiguresSchema = z.object({
    * its lock.
    */
   acquireInBursts: latencySchema.optional(),
-  /** The latency of completed release calls. */
+  /** The releases outside pauses and outages. */
   release: latencySchema.optional(),
   /** The latency of plain Redis round trips. Absent in virtual time, and with `--rate max --keys N`. */
   reference: referenceLatencySchema.optional(),
@@ -237,6 +224,10 @@ const armFiguresSchema = z.object({
   machine: machineUsageSchema.optional(),
   /** Absent for a no-lock baseline, and without a failover. */
   failover: failoverFiguresSchema.optional(),
+  /** How many worker processes made their first lock call, which may have to connect or load a script. */
+  coldCalls: z.int().optional(),
+  /** Numbers that need no field of their own, by the name of their figure. Its entry says how rounds are merged. */
+  figures: z.record(z.string(), z.number()).optional(),
 });
 
 /** One interval of a round's time series. The series continues after the load ends, until the queue is empty. */
@@ -558,7 +549,7 @@ export const latencyBenchmarkSchema = timedCallsSchema.extend({
   arm: z.string(),
   /** Acquires per second, for all workers together. */
   perSecond: z.number(),
-  /** Acquires that were refused, failed or never returned. They are not in the distributions. */
+  /** Acquires that were refused, failed or never returned. */
   notGranted: z.int().optional(),
   /** The numbers of failed and total acquire/release cycles, and the first failure's message. */
   failures: z.object({ count: z.int(), cycles: z.int(), first: z.string().optional() }).optional(),
@@ -577,8 +568,10 @@ export const latencyBenchmarkSchema = timedCallsSchema.extend({
     .object({
       pauseMs: z.number(),
       phaseMs: z.number(),
-      /** The latency of successful acquires. */
+      /** The latency of every request. One without an answer counts until the end of the phase. */
       acquire: latencySchema,
+      /** The number of requests. If absent, `acquire` has only those that were granted. */
+      requests: z.int().optional(),
       /** Calls that threw, or were refused although their key was free. */
       errors: z.int().optional(),
       /** Requests that had no answer at the end of the phase. */
@@ -608,7 +601,7 @@ export const latencyBenchmarkSchema = timedCallsSchema.extend({
       disturbedShare: z.number(),
       /** True if the latency distributions omit stalled calls. False if too few calls would have remained. */
       isFiltered: z.boolean(),
-      /** The latency of all successful acquires, including those that a machine stall may have delayed. */
+      /** The latency of all acquires, including those that a machine stall may have delayed. */
       unfiltered: latencySchema,
       unfilteredRelease: latencySchema.optional(),
     })
@@ -803,7 +796,6 @@ export type LockSearchSummary = z.infer<typeof exploredLockSchema>;
 export type StatisticalPower = z.infer<typeof powerSchema>;
 export type DuplicateRateBounds = z.infer<typeof boundsSchema>;
 export type FailoverFigures = z.infer<typeof failoverFiguresSchema>;
-export type AssertionResult = z.infer<typeof assertionResultSchema>;
 export type MemoryUse = z.infer<typeof memoryUseSchema>;
 export type LongRunPoint = z.infer<typeof longRunPointSchema>;
 export type LockResult = z.infer<typeof lockResultSchema>;

@@ -1,6 +1,7 @@
 import { flagName } from "../core/config/option.ts";
+import type { AssertionResult } from "./assertion-schema.ts";
 import { hasGrowingBacklog } from "./backlog.ts";
-import type { AssertionResult, ParameterSweep, SaturationPoint, SweepPoint } from "./lock-schema.ts";
+import type { ParameterSweep, SaturationPoint, SweepPoint } from "./lock-schema.ts";
 
 /** The flag of a swept option, such as `--clock-offset`. */
 export const flagOfSweep = (of: ParameterSweep["of"]): string => `--${flagName(of)}`;

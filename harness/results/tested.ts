@@ -8,7 +8,8 @@ import { findingTag } from "./causes.ts";
 import { findingKeyOfFailure } from "./converge-causes.ts";
 import type { ConvergeFailure, ConvergeResult } from "./converge-schema.ts";
 import type { ExploreResult } from "./explore-schema.ts";
-import { collectLockMeasurements, lockMetrics } from "./lock-metrics.ts";
+import { lockFigures } from "./figures/lock.ts";
+import { collectLockMeasurements } from "./figures/lock-figure.ts";
 import type { LockResult } from "./lock-schema.ts";
 import type { Result } from "./result-schema.ts";
 import type { SimulationCounterexample, SimulationResult } from "./simulation-schema.ts";
@@ -232,7 +233,7 @@ function listLockFindings(result: LockResult): IdentifiedFinding[] {
  */
 function withSize(found: IdentifiedFinding, result: LockResult): IdentifiedFinding {
   const arm = result.arms.find(({ name }) => name === found.subject);
-  const { read } = found.kind?.startsWith("lost work") ? lockMetrics.lost : lockMetrics.duplicates;
+  const { read } = found.kind?.startsWith("lost work") ? lockFigures.lost : lockFigures.duplicates;
   return arm ? { ...found, size: read(collectLockMeasurements(result, arm)) } : found;
 }
 

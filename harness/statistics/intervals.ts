@@ -161,3 +161,18 @@ export function confidenceIntervalOfRatio(
     ratio * Math.exp(Math.hypot(logError(numerator, 1), logError(denominator, 0))),
   ];
 }
+
+/**
+ * The largest number of events that chance alone gives in `n` independent trials. More occur with a probability of at
+ * most `falseAlarmRate`.
+ */
+export function countExpectedAtMost(n: number, probability: number, falseAlarmRate: number): number {
+  let [low, high] = [Math.floor(n * probability), n];
+  while (low < high) {
+    const middle = Math.floor((low + high) / 2);
+    const chanceOfMore = regularisedBeta(probability, middle + 1, n - middle);
+    if (chanceOfMore <= falseAlarmRate) high = middle;
+    else low = middle + 1;
+  }
+  return low;
+}

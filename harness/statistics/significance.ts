@@ -236,7 +236,7 @@ export function holmAdjustPValues(ps: readonly number[]): number[] {
  * The samples that the median round needs for each percentile to be compared, so that five lie above the percentile.
  * With fewer, a comparison raises no false alarms, but could miss a doubled latency (few-samples.test.ts).
  */
-export const MIN_SAMPLES_PER_PERCENTILE = { p50: 10, p90: 50, p99: 500 } as const;
+export const MIN_SAMPLES_PER_PERCENTILE = { p50: 10, p90: 50, p99: 500, "p99.9": 5_000 } as const;
 
 interface GatedArm {
   /** The numbers of acquire and response latency samples in the median round. `--rate max` has no response times. */

@@ -1,7 +1,7 @@
 // Compares the best-case costs of two lock runs. Unlike raw timings, they give a clear answer on a busy machine.
 
 import { isStillNoisy } from "../../harness/results/best-case-noise.ts";
-import { type BestCaseMetric, lockMetrics } from "../../harness/results/lock-metrics.ts";
+import { lockFigures } from "../../harness/results/figures/lock.ts";
 import type { BestCaseCost } from "../../harness/results/lock-schema.ts";
 import type { RegressionThresholds } from "./judge.ts";
 import {
@@ -36,7 +36,10 @@ export function compareBestCases(
   const isLikeForLike = ranOnSameMachineType(sides) && !isStillNoisy(head);
   const margin = isLikeForLike ? 1 : THRESHOLD_WIDENING_FACTORS.otherMachine;
 
-  const judge = (metric: BestCaseMetric, acceptedBy: readonly string[]): ComparedLockMetric[] => {
+  const judge = (
+    metric: (typeof lockFigures)["bestCaseMedian"],
+    acceptedBy: readonly string[],
+  ): ComparedLockMetric[] => {
     const { name, label, unit, read } = metric;
     const [baseMs, headMs] = sides.map(read);
     if (baseMs === undefined || headMs === undefined) return [];
@@ -70,8 +73,8 @@ export function compareBestCases(
   // A reused lock can hide its rare slow calls, so its tail is not comparable with that of fresh copies.
   const hasComparableTails = base.hasFreshCopies === head.hasFreshCopies;
   return [
-    ...judge(lockMetrics.bestCaseMedian, ACCEPTS_SLOWER_MEDIAN),
-    ...(hasComparableTails ? judge(lockMetrics.bestCaseTail, ACCEPTS_SLOWER_TAIL) : []),
+    ...judge(lockFigures.bestCaseMedian, ACCEPTS_SLOWER_MEDIAN),
+    ...(hasComparableTails ? judge(lockFigures.bestCaseTail, ACCEPTS_SLOWER_TAIL) : []),
   ];
 }
 

@@ -1,4 +1,5 @@
 import type { ComparedLock, LockHeadlineMetrics } from "../../harness/results/compare-schema.ts";
+import { hasPausedCalls } from "../../harness/results/figures/lock.ts";
 import type { ArmResult, LatencyBenchmark, LockResult } from "../../harness/results/lock-schema.ts";
 import { mainBaseline } from "../summary/lock.ts";
 import { pairBaseAndHeadLocks } from "./losses.ts";
@@ -20,11 +21,11 @@ export function listComparedLockMetrics(base: LockResult, head: LockResult): Com
 function withTimings(arm: ArmResult, benchmark: LatencyBenchmark | undefined): ArmResult {
   if (!benchmark) return arm;
   const { acquire, release, reference } = benchmark;
-  return { ...arm, acquire, acquireOutsideFaults: acquire, release, reference };
+  return { ...arm, acquire, acquireOutsideFaults: acquire, acquireInBursts: undefined, release, reference };
 }
 
 function cardOf(arm: ArmResult, result: LockResult): LockHeadlineMetrics {
-  const { name, acquire, acquireOutsideFaults, release, reference, throughputPerMin, cyclesPerSecond } = arm;
+  const { name, acquireOutsideFaults, release, reference, throughputPerMin, cyclesPerSecond } = arm;
   const baseline = mainBaseline(result);
   const duplicatesOf = ({ jobs: { executed, duplicated } }: ArmResult) => ({ executed, duplicated });
   const fullLoadOf = (wanted: string | undefined) => result.fullLoad?.find((one) => one.arm === wanted);
@@ -33,7 +34,7 @@ function cardOf(arm: ArmResult, result: LockResult): LockHeadlineMetrics {
     withLock: duplicatesOf(arm),
     withoutLock: baseline && duplicatesOf(baseline),
     acquireOutsideFaults,
-    hasPausedCalls: acquireOutsideFaults.count < acquire.count,
+    hasPausedCalls: hasPausedCalls(arm),
     release,
     reference,
     throughputPerMin,

@@ -30,6 +30,7 @@ import {
   listRoutesNoLongerTested,
   listSubjectsMissingInHead,
   listSubjectsNotTested,
+  listThresholdsNotJudged,
   matchBaseAndHeadMetrics,
   pairBaseAndHeadLocks,
 } from "./losses.ts";
@@ -68,7 +69,7 @@ export function compareResults(
     base.seed === head.seed &&
     base.config.queueOn === head.config.queueOn &&
     !isPlannedAnew(base, head);
-  const matches = matchBaseAndHeadMetrics(base, head);
+  const matches = matchBaseAndHeadMetrics(base, head, options);
   const pairs = matches.filter(isMeasuredInBothRuns).map((pair) => ungateFuzzerSpeed(pair, options));
   const { metrics: byValue, rounds } = judgeMetrics(pairs, { ...options, simulated });
   const lacksRedis = [base, head].some((side) => side.kind === "lock" && side.lacksRedis);
@@ -90,6 +91,7 @@ export function compareResults(
       ? []
       : [...listReducedEffort(base, head), ...listSubjectsNotTested(base, head)]),
     ...listBenchmarksMissingInHead(base, head),
+    ...listThresholdsNotJudged(metrics, options),
     ...listMetricsMissingInHead(matches, base, head),
     ...(base.kind === "lock" && head.kind === "lock"
       ? listLoadsNoLongerSustained(base, head, { ...options, simulated })

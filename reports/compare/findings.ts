@@ -130,3 +130,6 @@ export function compareFailureCauses(base: RunResult, head: RunResult): Correctn
       ),
   ];
 }
+
+/** The group of the rows that name a `--threshold` whose figure was not compared. */
+export const THRESHOLD_GROUP = "--threshold";

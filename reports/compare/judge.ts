@@ -1,5 +1,7 @@
 import type { ComparedMetric, MetricVerdict } from "../../harness/results/compare-schema.ts";
-import { lockThresholdNames } from "../../harness/results/lock-metrics.ts";
+import { allConvergeFigures } from "../../harness/results/figures/converge.ts";
+import { listAggregates } from "../../harness/results/figures/figure.ts";
+import { allLockFigures } from "../../harness/results/figures/lock.ts";
 import type { RunResult } from "../../harness/results/result-schema.ts";
 import {
   estimateShiftBetweenSamples,
@@ -91,7 +93,7 @@ function withoutRepeatedSlowdowns(metrics: readonly ComparedMetric[]): ComparedM
  */
 function roundsNeeded(gated: number, { paired, simulated }: CompareOptions): number {
   if (gated === 0) return 0;
-  if (simulated) return 2;
+  if (simulated) return 1;
   if (paired) return roundsForComparison(gated);
   let rounds = 1;
   while (gated * smallestRankSumP(rounds, rounds) > level) rounds++;
@@ -225,9 +227,9 @@ function judge(
 
 function judgeByMethod(one: MeasuredPair, pAdjusted: number, testedMetrics: number, options: CompareOptions): Judged {
   if (one.by === undefined) return { verdict: "inconclusive", note: whyNotJudged(one.pair) };
+  if (options.simulated) return judgeWithoutNoise(one);
   if (one.by === "count") return judgeByEnds(one, one.range);
   if (one.smallestP * testedMetrics <= level) return judgeByTest(one, pAdjusted, options);
-  if (options.simulated && Number.isFinite(one.shift.lo)) return judgeByEnds(one, [one.shift.lo, one.shift.hi]);
   return { verdict: "inconclusive", note: "not enough rounds" };
 }
 
@@ -243,6 +245,18 @@ function judgeByEnds(one: MeasuredPair, ends: LogRange): Judged {
   if (most < -limit) return { verdict: "improved", note: null };
   if (least > -limit && most < limit) return { verdict: "unchanged", note: null };
   return { verdict: "inconclusive", note: TOO_NOISY_NOTE };
+}
+
+/**
+ * Virtual runs with equal seeds have no noise, so the typical round decides. Changed code draws other random numbers,
+ * so a change counts only if no round contradicts it.
+ */
+function judgeWithoutNoise(one: MeasuredPair): Judged {
+  const { estimate, lo, hi } = one.shift;
+  const [lowest, highest] = Number.isFinite(lo) ? [lo, hi] : one.range;
+  const { verdict } = judgeByEnds(one, [estimate, estimate]);
+  const hasChanged = verdict !== "inconclusive" && (lowest >= 0 || highest <= 0);
+  return { verdict: hasChanged ? verdict : "unchanged", note: null };
 }
 
 function judgeByTest(one: MeasuredPair, pAdjusted: number, options: CompareOptions): Judged {
@@ -339,26 +353,20 @@ export interface CompareOptions {
 
 export type OptionEqualityCheck = (kind: RunResult["kind"], key: string, base: unknown, head: unknown) => boolean;
 
+const allFigures = [...allLockFigures, ...allConvergeFigures];
+
+/** A percentile alone stands for that of every latency. `benchmark` stands for each result of `harness bench`. */
 const defaultThresholds: RegressionThresholds = {
   p50: 0.05,
   p90: 0.1,
   p99: 0.1,
-  achieved: 0.05,
-  cycles: 0.05,
-  commands: 0.1,
-  fairness: 0.05,
-  knee: 0.1,
-  schedules: 0.05,
   benchmark: 0.05,
+  ...Object.fromEntries(allFigures.flatMap(({ name, threshold }) => (threshold ? [[name, threshold]] : []))),
 };
 
 /** The metric names that `--threshold` accepts. */
 export const thresholdNames: readonly string[] = [
-  ...Object.keys(defaultThresholds),
-  "grant.p99",
-  "starvation",
-  ...lockThresholdNames,
-  ...["p50", "p90", "p99"].map((percentile) => `response.${percentile}`),
+  ...new Set([...allFigures.flatMap(listAggregates).map(({ name }) => name), ...Object.keys(defaultThresholds)]),
 ];
 
 /** The significance level, applied jointly to all metrics that can fail a comparison. */
@@ -369,6 +377,6 @@ export function regressionThresholdOf(metric: string, own: RegressionThresholds 
   return userThresholdOfMetric(metric, own) ?? userThresholdOfMetric(metric, defaultThresholds) ?? 0.05;
 }
 
-/** Looks up a metric's threshold by its full name and then by its last part, without applying defaults. */
+/** Looks up a metric's threshold by its full name and then by its percentile, without applying defaults. */
 export const userThresholdOfMetric = (metric: string, own: RegressionThresholds = {}): number | undefined =>
-  own[metric] ?? own[metric.split(".").at(-1) ?? metric];
+  own[metric] ?? own[metric.replace(/^\w+\.(?=p\d)/, "")];

@@ -1,17 +1,15 @@
-// Compares the metrics of two lock runs, each by the rule that harness/results/lock-metrics.ts defines for it.
+// Compares the metrics of two lock runs, each by the rule that its entry in the list of figures selects.
 
 import type { ComparedMetric } from "../../harness/results/compare-schema.ts";
+import { PERCENTILES, type PercentileName, type ValueFigure } from "../../harness/results/figures/figure.ts";
+import { allLockFigures, lockFigures } from "../../harness/results/figures/lock.ts";
 import {
-  allLockMetrics,
-  type CountMetric,
-  type CpuMetric,
-  comparedPercentiles,
-  type LatencyMetric,
+  type LockCount,
+  type LockLatency,
   type LockMeasurements,
-  lockMetrics,
-  type MachineIndependentMetric,
-  type RateMetric,
-} from "../../harness/results/lock-metrics.ts";
+  type LockValue,
+  labelWithScope,
+} from "../../harness/results/figures/lock-figure.ts";
 import {
   COUNT_REGRESSION_THRESHOLD,
   confidenceIntervalOfRatio,
@@ -46,13 +44,15 @@ export const bothRunsHaveBestCase = (sides: BaseAndHeadMeasurements): boolean =>
   sides.every(({ latency }) => latency?.bestCase !== undefined);
 
 export const compareCounts = (sides: BaseAndHeadMeasurements, thresholds: RegressionThresholds): ComparedLockMetric[] =>
-  allLockMetrics.flatMap((metric) => (metric.kind === "count" ? judgeCount(metric, sides, thresholds) : []));
+  allLockFigures.flatMap((metric) => (metric.type === "count" ? judgeCount(metric, sides, thresholds) : []));
 
 export const compareExactCosts = (
   sides: BaseAndHeadMeasurements,
   thresholds: RegressionThresholds,
 ): ComparedLockMetric[] =>
-  allLockMetrics.flatMap((metric) => (metric.kind === "exact" ? judgeExact(metric, sides, thresholds) : []));
+  allLockFigures.flatMap((metric) =>
+    metric.type === "value" && metric.phase !== "rounds" ? compareExactFigure(metric, sides, thresholds) : [],
+  );
 
 export const ranOnSameMachineType = (sides: BaseAndHeadMeasurements): boolean =>
   new Set(sides.map(({ result: { environment } }) => `${environment.cpu} ${environment.cores}`)).size === 1;
@@ -74,13 +74,13 @@ export function compareBenchmarks(
   thresholds: RegressionThresholds,
 ): ComparedLockMetric[] {
   const judge = (change: MetricChange) => judgeTiming(change, thresholds, chooseMargin(change, sides));
-  const changes = allLockMetrics.flatMap((metric) => {
-    if (metric.kind === "latency") return compareLatency(metric, sides);
-    return metric.kind === "rate" ? compareRate(metric, sides) : [];
+  const changes = allLockFigures.flatMap((metric) => {
+    if (metric.type === "latency") return metric.phase === "rounds" ? [] : compareLatency(metric, sides, thresholds);
+    return metric.type === "value" && metric.unit.startsWith("jobs/") ? compareRate(metric, sides) : [];
   });
   return [
     ...changes.map(judge),
-    ...compareCpu(lockMetrics.cpu, sides).map((cpu) => explainCpu(judge(cpu), thresholds)),
+    ...compareCpu(lockFigures.cpu, sides).map((cpu) => explainCpu(judge(cpu), thresholds)),
   ];
 }
 
@@ -94,7 +94,7 @@ export function prefixMetricsWithLockName(
 
 /** A metric in the base and head runs, before it is judged. */
 export interface MetricChange extends Pick<ComparedLockMetric, "metric" | "name" | "unit" | "divisors" | "expected"> {
-  better?: "higher";
+  better?: "higher" | undefined;
   threshold?: number | undefined;
   base: number;
   head: number;
@@ -161,21 +161,24 @@ const inconclusive = (row: ComparedLockMetric, note: string): ComparedLockMetric
   note,
 });
 
-function judgeExact(
-  metric: MachineIndependentMetric,
-  sides: BaseAndHeadMeasurements,
+/** Judges a figure that is the same on any machine. Empty for other figures, and if a run lacks it. */
+export function compareExactFigure<From>(
+  metric: ValueFigure<From>,
+  sides: readonly [base: From, head: From],
   thresholds: RegressionThresholds,
 ): ComparedLockMetric[] {
-  const { name, label, unit, floor, explains = "" } = metric;
+  const { name, label, unit, better, exact } = metric;
+  if (!exact) return [];
+  const { floor, explains = "", describeChange } = exact;
   const [base, head] = sides.map(metric.read);
   if (base === undefined || head === undefined) return [];
-  const ratio = Math.abs(head - base) < floor ? 1 : Math.max(head, floor) / Math.max(base, floor);
+  const ratio = head === base || Math.abs(head - base) < floor ? 1 : Math.max(head, floor) / Math.max(base, floor);
   const own = userThresholdOfMetric(name, thresholds);
   const row = judgeChange(
-    { metric: name, name: label, unit, base, head, interval: [ratio, ratio] },
+    { metric: name, name: label, unit, better, base, head, interval: [ratio, ratio] },
     own ?? metric.threshold ?? DEFAULT_THRESHOLD,
   );
-  const note = row.verdict === "unchanged" ? null : metric.describeChange(formatNumber(head, 2), formatNumber(base, 2));
+  const note = (row.verdict !== "unchanged" && describeChange?.(formatNumber(head, 2), formatNumber(base, 2))) || null;
   return [{ ...row, gated: isCauseGated(name, explains, thresholds), note, rule: "exact" }];
 }
 
@@ -190,16 +193,17 @@ export const isThresholdRaised = (metric: string, thresholds: RegressionThreshol
   (userThresholdOfMetric(metric, thresholds) ?? 0) > DEFAULT_THRESHOLD;
 
 function judgeCount(
-  { name, label, read, readStalled }: CountMetric,
+  figure: LockCount,
   sides: BaseAndHeadMeasurements,
   thresholds: RegressionThresholds,
 ): ComparedLockMetric[] {
+  const { name, read, readStalled } = figure;
   const [base, head] = sides.map(read);
-  if (!base || !head) return [];
+  if (!base?.n || !head) return [];
   const threshold = userThresholdOfMetric(name, thresholds) ?? COUNT_REGRESSION_THRESHOLD;
   const change: MetricChange = {
     metric: name,
-    name: label,
+    name: labelWithScope(figure, sides[1]),
     unit: "",
     base: base.seen,
     head: head.seen,
@@ -241,7 +245,7 @@ function judgeTiming(change: MetricChange, thresholds: RegressionThresholds, mar
 const compareSpeeds = (base: number, head: number): MetricChange["noise"] =>
   Math.max(base / head, head / base) > THRESHOLD_WIDENING_FACTORS.otherMachine ? "other speed" : undefined;
 
-function compareCpu({ name, label, unit, threshold }: CpuMetric, sides: BaseAndHeadMeasurements): MetricChange[] {
+function compareCpu({ name, label, unit, threshold }: LockValue, sides: BaseAndHeadMeasurements): MetricChange[] {
   const [base, head] = sides.map(
     ({ latency: { cpu } = {} }) => cpu && { ...cpu, value: cpu.cycleMs / cpu.referenceMs },
   );
@@ -268,31 +272,27 @@ function explainCpu(row: ComparedLockMetric, thresholds: RegressionThresholds): 
   return { ...row, gated, looksWorse: gated && row.looksWorse, note: row.verdict === "regressed" ? cause : row.note };
 }
 
-function compareLatency(metric: LatencyMetric, sides: BaseAndHeadMeasurements): MetricChange[] {
-  const { name, label, rule, phase, read } = metric;
-  if (rule === undefined) return [];
+function compareLatency(
+  metric: LockLatency,
+  sides: BaseAndHeadMeasurements,
+  thresholds: RegressionThresholds,
+): MetricChange[] {
+  const { name, label, phase, compared = [], read } = metric;
   const [base = [], head = []] = sides.map((side) => {
-    if (rule !== "median") return listBenchmarkSlices(side.latency, rule);
+    if (name === "acquire" || name === "release") return listBenchmarkSlices(side.latency, name);
     const calls = read(side);
     return calls ? [{ calls, reference: undefined }] : [];
   });
   const noise = phase !== "latency" ? "unknown" : sides.some(wasMachineTooNoisy) ? "stalls" : undefined;
-  return comparedPercentiles(metric).flatMap((percentile) => {
-    const compared = compareQuantile(base, head, percentile / 100, noise === "stalls");
-    return compared
-      ? {
-          ...compared,
-          metric: `${name}.p${percentile}`,
-          name: `${label} p${percentile}`,
-          unit: "ms",
-          noise,
-        }
-      : [];
+  const isCompared = (one: PercentileName) => compared.includes(one) || `${name}.${one}` in thresholds;
+  return (Object.keys(PERCENTILES) as PercentileName[]).filter(isCompared).flatMap((one) => {
+    const change = compareQuantile(base, head, PERCENTILES[one].percentile / 100, noise === "stalls");
+    return change ? { ...change, metric: `${name}.${one}`, name: `${label} ${one}`, unit: "ms", noise } : [];
   });
 }
 
 function comparePlainRate(
-  { name, label, unit, threshold, read }: RateMetric,
+  { name, label, unit, threshold, read }: LockValue,
   sides: BaseAndHeadMeasurements,
 ): MetricChange[] {
   const [base, head] = sides.map(read);
@@ -317,7 +317,7 @@ function comparePlainRate(
  * Peak throughput is compared as a share of the throughput without the lock, which the same workers measured at the
  * same time.
  */
-export function compareRate(metric: RateMetric, sides: BaseAndHeadMeasurements): MetricChange[] {
+export function compareRate(metric: LockValue, sides: BaseAndHeadMeasurements): MetricChange[] {
   const [before, after] = sides.map(estimateShare);
   return comparePlainRate(metric, sides).map((plain): MetricChange => {
     if (metric.phase !== "saturation" || !before || !after) return plain;

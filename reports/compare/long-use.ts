@@ -1,6 +1,6 @@
 // Compares what two locks cost in long use: how much a call's cost grows, and how long the event loop is blocked.
 
-import { estimateCostGrowth, lockMetrics } from "../../harness/results/lock-metrics.ts";
+import { estimateCostGrowth, lockFigures } from "../../harness/results/figures/lock.ts";
 import { formatMs, formatNumber } from "../format.ts";
 import type { RegressionThresholds } from "./judge.ts";
 import { type BaseAndHeadMeasurements, type ComparedLockMetric, judgeChange } from "./lock-rules.ts";
@@ -14,7 +14,7 @@ export function compareLongUse(sides: BaseAndHeadMeasurements, thresholds: Regre
   if (!base || !head) return [];
 
   function judge(
-    { name, label, unit, threshold }: (typeof lockMetrics)["growth" | "stall"],
+    { name, label, unit, threshold }: (typeof lockFigures)["growth" | "stall"],
     [before, after]: (number | undefined)[],
     floor: number,
     describe: (value: number) => string,
@@ -33,13 +33,13 @@ export function compareLongUse(sides: BaseAndHeadMeasurements, thresholds: Regre
   const calls = formatNumber(checkpoints * head.callsPerCheckpoint);
   return [
     ...judge(
-      lockMetrics.growth,
+      lockFigures.growth,
       [base, head].map(({ costs }) => estimateCostGrowth(costs.slice(0, checkpoints))),
       1,
       (factor) => `a call's cost now grows with use, to ${formatNumber(factor, 1)} times after ${calls} calls`,
     ),
     ...judge(
-      lockMetrics.stall,
+      lockFigures.stall,
       [base.stallMs, head.stallMs],
       STALL_FLOOR_MS,
       (ms) => `the lock now repeatedly blocks the event loop for ${formatMs(ms)}`,

@@ -3,13 +3,9 @@
 
 import { COVERAGE_BESIDE_FINDINGS } from "../../harness/results/app-schema.ts";
 import { hasGrowingBacklog } from "../../harness/results/backlog.ts";
-import type { CorrectnessChange } from "../../harness/results/compare-schema.ts";
-import {
-  allLockMetrics,
-  collectLockMeasurements,
-  isMetricMeasured,
-  type LockMeasurements,
-} from "../../harness/results/lock-metrics.ts";
+import type { ComparedMetric, CorrectnessChange } from "../../harness/results/compare-schema.ts";
+import { allLockFigures, hasFigure } from "../../harness/results/figures/lock.ts";
+import { collectLockMeasurements, type LockMeasurements } from "../../harness/results/figures/lock-figure.ts";
 import type { ArmResult, LockResult, SweepPoint } from "../../harness/results/lock-schema.ts";
 import type { RunResult } from "../../harness/results/result-schema.ts";
 import { findSaturationPoint } from "../../harness/results/sweep.ts";
@@ -18,8 +14,14 @@ import type { Property } from "../../harness/verdict/property.ts";
 import { isNewViolation } from "../../harness/verdict/verdict.ts";
 import { plural } from "../format.ts";
 import { formatSweptValue } from "../summary/sweep.ts";
-import { NOT_TESTED } from "./findings.ts";
-import { type BaseAndHeadMetric, type CompareOptions, canFailOnSlowdown, regressionThresholdOf } from "./judge.ts";
+import { NOT_TESTED, THRESHOLD_GROUP } from "./findings.ts";
+import {
+  type BaseAndHeadMetric,
+  type CompareOptions,
+  canFailOnSlowdown,
+  regressionThresholdOf,
+  userThresholdOfMetric,
+} from "./judge.ts";
 import { extractMetricSeries, locksToCompare, type MetricSeries } from "./series.ts";
 
 /** A result's locks, data types or benchmark groups, including those without measurements. */
@@ -64,13 +66,10 @@ export function listBenchmarksMissingInHead(base: RunResult, head: RunResult): C
   if (head.tool.version.localeCompare(base.tool.version, "en", { numeric: true }) < 0) return [];
   const lost = { change: "unknown", base: "measured", head: NOT_TESTED, fails: false, blocks: true } as const;
   return pairBaseAndHeadLocks(base, head).flatMap(([before, after]) =>
-    allLockMetrics
+    allLockFigures
       .filter(
         (metric) =>
-          metric.phase !== "rounds" &&
-          !metric.isOptional &&
-          isMetricMeasured(metric, before) &&
-          !isMetricMeasured(metric, after),
+          metric.phase !== "rounds" && !metric.isOptional && hasFigure(metric, before) && !hasFigure(metric, after),
       )
       .map(({ label }) => ({ ...lost, group: before.arm.name, what: label })),
   );
@@ -100,9 +99,14 @@ interface Match {
 }
 
 /** Pairs each base metric with its head counterpart, skipping groups that the head did not run. */
-export function matchBaseAndHeadMetrics(base: RunResult, head: RunResult): Match[] {
-  const after = extractMetricSeries(head, "head");
-  return extractMetricSeries(base).flatMap((one) => {
+export function matchBaseAndHeadMetrics(
+  base: RunResult,
+  head: RunResult,
+  { thresholds = {} }: CompareOptions,
+): Match[] {
+  const asked = Object.keys(thresholds);
+  const after = extractMetricSeries(head, "head", asked);
+  return extractMetricSeries(base, "base", asked).flatMap((one) => {
     const group = findCounterpartInHeadRun(one.group, base, head);
     const same = after.find((other) => other.group === group && other.metric === one.metric && other.name === one.name);
     return group === undefined ? [] : { base: one, head: same };
@@ -140,6 +144,19 @@ export function listMetricsMissingInHead(
     ];
     return { change: "worsened", group, what: name, base: before, head: after, fails: true };
   });
+}
+
+/** A blocking row for each of the user's thresholds that was applied to no figure. */
+export function listThresholdsNotJudged(
+  metrics: readonly ComparedMetric[],
+  { thresholds = {} }: CompareOptions,
+): CorrectnessChange[] {
+  const judged = metrics.filter(({ gated, judgedBy }) => gated || judgedBy === "factor");
+  const isApplied = (name: string) => judged.some(({ metric }) => userThresholdOfMetric(metric, { [name]: 0 }) === 0);
+  const row = { change: "unknown", group: THRESHOLD_GROUP, base: NOT_TESTED, head: NOT_TESTED } as const;
+  return Object.keys(thresholds)
+    .filter((name) => !isApplied(name))
+    .map((what) => ({ ...row, what, fails: false, blocks: true }));
 }
 
 /** The factor by which machine noise alone may change the highest sustained job rate between two real runs. */

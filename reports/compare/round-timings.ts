@@ -2,13 +2,15 @@
 // rounds have few calls and share the machine with the jobs, so the thresholds are wide, and `--threshold` can only
 // raise them.
 
-import { type LockMeasurements, lockMetrics } from "../../harness/results/lock-metrics.ts";
+import { type LockCall, lockFigures } from "../../harness/results/figures/lock.ts";
+import type { LockMeasurements } from "../../harness/results/figures/lock-figure.ts";
+import { estimateOwnLatency } from "../../harness/results/figures/machine-delay.ts";
 import type { ArmResult, Latency, LatencyBenchmark, LockResult } from "../../harness/results/lock-schema.ts";
 import { latencyAtPercentiles } from "../../harness/statistics/histogram.ts";
 import { hasEnoughSamples } from "../../harness/statistics/quantiles.ts";
 import { medianOf } from "../../harness/statistics/significance.ts";
 import { sum } from "../../harness/statistics/sums.ts";
-import { type LockCall, lockAndPingLatencies } from "../summary/reference.ts";
+import { lockAndPingLatencies } from "../summary/reference.ts";
 import { type RegressionThresholds, userThresholdOfMetric } from "./judge.ts";
 import { type BaseAndHeadMeasurements, type ComparedLockMetric, compareRate, judgeChange } from "./lock-rules.ts";
 import { nearestPrediction, predictOnHeadMachineMs } from "./machine-speed.ts";
@@ -66,6 +68,33 @@ export function compareRoundTimings(
     judgedBy: "reference",
     expected: base.result.simulated ? undefined : row.expected,
   }));
+}
+
+/** The rounds of a real run are this slow on a busy machine with any lock. */
+const NOISE_FLOOR_MS = 5;
+
+/**
+ * Finds a lock that is slow only under the jobs' load, which no benchmark of free keys shows. Only the part of the
+ * head's p90 that the PINGs beside it cannot explain counts.
+ */
+export function compareRoundsBesideBenchmarks(
+  sides: BaseAndHeadMeasurements,
+  thresholds: RegressionThresholds,
+): ComparedLockMetric[] {
+  return [lockFigures.acquireInRounds, lockFigures.releaseInRounds].flatMap(({ name, label, read }) => {
+    const [base, head] = sides.map(read);
+    const own = estimateOwnLatency(head, sides[1].arm, 90);
+    if (!base?.p90Ms || !head?.p90Ms || !own) return [];
+    const usualMs = Math.max(NOISE_FLOOR_MS, base.p90Ms);
+    const [least, most] = [Math.max(1, own.provenMs / usualMs), Math.max(1, own.likelyMs / usualMs)];
+    const allowed = ["p50", "p90"].map((one) => userThresholdOfMetric(`${name}.${one}`, thresholds) ?? 0);
+    const change = { metric: `${name}.p90`, name: `${label} in the rounds p90`, unit: "ms" };
+    const row = judgeChange(
+      { ...change, base: base.p90Ms, head: head.p90Ms, interval: [Math.min(least, most), most] },
+      Math.max(THRESHOLDS.acquire[90], ...allowed),
+    );
+    return { ...row, rule: "timing", looksWorse: row.verdict === "inconclusive", isImprecise: false };
+  });
 }
 
 /**
@@ -185,7 +214,7 @@ function judgeTail(
 function judgeThroughput(sides: BaseAndHeadMeasurements, thresholds: RegressionThresholds): ComparedLockMetric[] {
   if (differInWarmUp(sides[0].result, sides[1].result)) return [];
   const threshold = Math.max(THRESHOLDS.tailAndThroughput, thresholds.fullLoad ?? 0);
-  return compareRate(lockMetrics.fullLoad, sides)
+  return compareRate(lockFigures.fullLoad, sides)
     .filter(({ divisors }) => divisors !== undefined)
     .map((change) => judgeChange(change, threshold))
     .map((row) => ({ ...row, isImprecise: row.verdict === "inconclusive" && !row.looksWorse }));

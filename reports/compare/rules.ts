@@ -2,7 +2,7 @@
 // users.
 //
 // Every rule measures an interval for head / base, and `judgeChange` holds that interval against the figure's
-// threshold. A new entry in `lockMetrics` gets its rule from its `kind`, and its threshold from the entry.
+// threshold. A new entry in `lockFigures` gets its rule from its type and phase, and its threshold from the entry.
 
 import type { ComparedMetric, FigureEvidence } from "../../harness/results/compare-schema.ts";
 import { compareBestCases } from "./best-case.ts";
@@ -18,7 +18,7 @@ import {
   prefixMetricsWithLockName,
 } from "./lock-rules.ts";
 import { compareLongUse } from "./long-use.ts";
-import { compareRoundTimings } from "./round-timings.ts";
+import { compareRoundsBesideBenchmarks, compareRoundTimings } from "./round-timings.ts";
 
 interface Rule {
   evidence: FigureEvidence;
@@ -40,6 +40,7 @@ const LOCK_RULES: readonly Rule[] = [
   { evidence: "long use", isTiming: true, applies: bothRunsHaveBestCase, compare: compareLongUse },
   { evidence: "benchmark", isTiming: true, applies: haveBenchmarks, compare: compareBenchmarks },
   { evidence: "rounds", isTiming: true, applies: (sides) => !haveBenchmarks(sides), compare: compareRoundTimings },
+  { evidence: "rounds", isTiming: true, applies: haveBenchmarks, compare: compareRoundsBesideBenchmarks },
 ];
 
 /** How each kind of evidence is explained in a report. `judge.ts` and `unreferenced.ts` produce the last two. */
@@ -49,7 +50,7 @@ export const EVIDENCE_TEXTS: Readonly<Record<FigureEvidence, string>> = {
   "best case": "Each call's best time in many passes, which a busy machine barely changes.",
   "long use": "Processor time while one instance of the lock stays in use.",
   benchmark: "Timings that the machine affects. They fail only on a clear regression.",
-  rounds: "Timings from the job rounds, for runs without a latency benchmark.",
+  rounds: "Timings from the job rounds, which share the machine with the jobs.",
   "round by round": "Each round is one sample of an exact rank test, with Holm's correction.",
   "no reference": "The machine's speed is unknown, so only a drastic slowdown fails.",
 };

@@ -1,12 +1,14 @@
-import { commandsPerJob } from "../../harness/results/add-figures.ts";
+// Reads the figures of a result round by round, which is what the rank tests of a comparison need.
+
 import { hasGrowingBacklog } from "../../harness/results/backlog.ts";
 import type { BenchResult } from "../../harness/results/bench-schema.ts";
 import type { ConvergeResult } from "../../harness/results/converge-schema.ts";
-import { lockMetrics } from "../../harness/results/lock-metrics.ts";
+import { convergeFigures } from "../../harness/results/figures/converge.ts";
+import { countNeededSamples, listAggregates, readAggregate } from "../../harness/results/figures/figure.ts";
+import { allLockFigures, lockFigures } from "../../harness/results/figures/lock.ts";
+import { type LockFigure, loadOf, sourceOfRounds } from "../../harness/results/figures/lock-figure.ts";
 import type {
-  ArmFigures,
   ArmResult,
-  Latency,
   LockResult,
   ParameterSweep,
   SaturationPoint,
@@ -14,10 +16,10 @@ import type {
 } from "../../harness/results/lock-schema.ts";
 import type { RunResult } from "../../harness/results/result-schema.ts";
 import { findSaturationPoint } from "../../harness/results/sweep.ts";
-import { hasEnoughSamples } from "../../harness/statistics/quantiles.ts";
 import { MIN_SAMPLES_PER_PERCENTILE, medianOf } from "../../harness/statistics/significance.ts";
 import { sum } from "../../harness/statistics/sums.ts";
-import { chooseLoadMetrics, loadMetricLabel } from "../summary/load-figures.ts";
+import { lowerFigureName } from "../format.ts";
+import { type FigureColumn, listColumns, readColumn } from "../summary/figure-columns.ts";
 import { formatSweptValue } from "../summary/sweep.ts";
 
 /** The smallest latency change, in ms, that a comparison can report as a regression or an improvement. */
@@ -54,11 +56,20 @@ export interface MetricSeries {
 
 type Side = "base" | "head";
 
-/** Extracts the per-round values of every metric from the base or head result of a comparison. */
-export function extractMetricSeries(result: RunResult, side: Side = "base"): MetricSeries[] {
+/**
+ * Extracts the per-round values of every metric from the base or head result of a comparison.
+ * @param asked the figures for which the user gave a threshold. They can fail the comparison, even if not by default
+ */
+export function extractMetricSeries(
+  result: RunResult,
+  side: Side = "base",
+  asked: readonly string[] = [],
+): MetricSeries[] {
   switch (result.kind) {
     case "lock":
-      return lockSeries(result, side);
+      return result.sweep
+        ? sweepSeries(result.sweep, side, asked)
+        : locksToCompare(result).flatMap((arm) => seriesOfRun(arm, result, asked));
     case "converge":
       return convergeSeries(result);
     case "bench":
@@ -77,46 +88,94 @@ export function locksToCompare({ arms }: LockResult): ArmResult[] {
   return locks.length > 0 ? locks : arms;
 }
 
-const percentiles = [
-  { metric: "p50", label: "p50", key: "p50Ms", share: 0.5 },
-  { metric: "p90", label: "p90", key: "p90Ms", share: 0.9 },
-  { metric: "p99", label: "p99", key: "p99Ms", share: 0.99 },
-  { metric: "p999", label: "p99.9", key: "p999Ms", share: 0.999 },
-  { metric: "max", label: "maximum", key: "maxMs", share: undefined },
-] as const;
+type Arm = ArmResult | SweepPoint;
 
-function lockSeries(result: LockResult, side: Side): MetricSeries[] {
-  if (result.sweep) return sweepSeries(result.sweep, side);
-  if (result.plan.hotKeys) return locksToCompare(result).flatMap((arm) => figureSeries(arm));
-  return locksToCompare(result).flatMap((arm) => [
-    ...latencySeries(arm, "acquire", ({ acquire }) => acquire, true),
-    ...latencySeries(arm, "release", ({ release }) => release, true),
-    ...latencySeries(arm, "response", ({ response }) => response, true),
-    ...(sharesKeys(result)
-      ? [...waitSeries(arm), ...latencySeries(arm, "grant", ({ grant }) => grant, false).slice(0, 1)]
-      : []),
-    ...latencySeries(arm, "acquireOutsideFaults", ({ acquireOutsideFaults }) => acquireOutsideFaults, false),
-    ...rateSeries(arm),
-    ...commandSeries(arm),
-  ]);
+/** Counts are compared over the whole run, so they have no series. */
+const listRoundColumns = (arm: Arm): FigureColumn[] =>
+  allLockFigures
+    .filter(
+      ({ phase, type, loads }) => phase === "rounds" && type !== "count" && (loads?.includes(loadOf(arm)) ?? true),
+    )
+    .flatMap(listAggregates);
+
+const isComparedByDefault = (figure: LockFigure): boolean =>
+  figure.type === "latency" ? figure.compared !== undefined : figure.threshold !== undefined;
+
+function seriesOfRun(arm: ArmResult, { config }: LockResult, asked: readonly string[]): MetricSeries[] {
+  if (loadOf(arm) === "hot keys") return seriesOfTable(arm, asked);
+  // If each job has its own key, the wait for a lock only repeats the acquire.
+  const isRepeated = (figure: LockFigure) => figure === lockFigures.grant && (config.keys ?? "per-job") === "per-job";
+  return listRoundColumns(arm).flatMap((column) => {
+    const { figure, name, percentile = "max" } = column;
+    if (asked.includes(name)) return seriesOf(column, arm, true);
+    if (!isComparedByDefault(figure) || isRepeated(figure)) return [];
+    return seriesOf(column, arm, figure.type !== "latency" || figure.compared?.includes(percentile) === true);
+  });
 }
 
-const sharesKeys = ({ config }: LockResult): boolean => (config.keys ?? "per-job") !== "per-job";
+/**
+ * The figures in the table of hot keys or of a sweep's step. Each step adds to the number of tests, so only one
+ * percentile of a latency can fail the comparison.
+ */
+function seriesOfTable(arm: Arm, asked: readonly string[], step?: string): MetricSeries[] {
+  const shown = listColumns(loadOf(arm)).map(({ name }) => name);
+  return listRoundColumns(arm).flatMap((column) => {
+    const { figure, name, label, percentile } = column;
+    if (!shown.includes(name) && !asked.includes(name)) return [];
+    const isDefault = figure.type === "latency" ? figure.compared?.[0] === percentile : isComparedByDefault(figure);
+    return seriesOf(column, arm, isDefault || asked.includes(name)).map((series) => ({
+      ...series,
+      name: step ? `${label} at ${step}` : label,
+      step,
+      overall: readColumn(column, arm),
+    }));
+  });
+}
 
-/** The p99 wait for a lock. The median is not compared, because it would favor an unfair lock. */
-const waitSeries = (arm: ArmResult | SweepPoint, step?: string): MetricSeries[] =>
-  latencySeries(arm, "grant", ({ grant }) => grant, true)
-    .filter(({ metric }) => metric === WAIT)
-    .map((series) => ({ ...series, name: step ? `${series.name} at ${step}` : series.name, step }));
-
-const WAIT = "grant.p99";
+/** @param canFail true if the figure may fail the comparison, provided that it has enough samples */
+function seriesOf(column: FigureColumn, arm: Arm, canFail: boolean): MetricSeries[] {
+  const { figure, name, label, unit, better, percentile } = column;
+  const sources = arm.rounds.map((round) => ({ round: round.round, from: sourceOfRounds(round, { role: "lock" }) }));
+  const rounds = new Map(
+    sources.flatMap(({ round, from }): [number, number][] => {
+      const value = readAggregate(column, from, 1);
+      return value === undefined || (value === 0 && figure.type === "latency") ? [] : [[round, value]];
+    }),
+  );
+  // A ratio to zero is undefined. But a figure that can fail the comparison must count if it drops to zero.
+  if (rounds.size === 0 || (!canFail && [...rounds.values()].includes(0))) return [];
+  const series: MetricSeries = {
+    group: arm.name,
+    metric: name,
+    name: lowerFigureName(label),
+    unit: unit === "ms" ? "ms" : "",
+    better,
+    gated: canFail,
+    isExtreme: figure.isExtreme === true,
+    isCount: figure.type === "value" && figure.exact !== undefined,
+    floor: unit === "ms" ? MIN_LATENCY_CHANGE_MS : 0,
+    rounds,
+  };
+  if (figure.type !== "latency" || percentile === "max") return [series];
+  const counts = sources.map(({ from }) => figure.read(from)?.count ?? 0);
+  const [perRound, needed] = [medianOf(counts), MIN_SAMPLES_PER_PERCENTILE[percentile!]];
+  const hasTooFewSamples = sum(counts, (count) => count) < countNeededSamples(percentile);
+  return [
+    {
+      ...series,
+      gated: canFail && perRound >= needed && !hasTooFewSamples,
+      hasTooFewSamples,
+      requests: canFail ? { perRound, needed: arm.rounds.length > 1 ? needed : 2 * needed } : undefined,
+    },
+  ];
+}
 
 /**
  * Extracts each lock's highest sustained rate, and its metrics at each sweep step. Under overload, latency only
  * reflects the round's length, so only steps that the base run sustained are compared, even if the head run did not
  * sustain them.
  */
-function sweepSeries({ of, points, knees = [] }: ParameterSweep, side: Side): MetricSeries[] {
+function sweepSeries({ of, points, knees = [] }: ParameterSweep, side: Side, asked: readonly string[]): MetricSeries[] {
   const locks = points.filter(({ role }) => role === "lock");
   return [
     ...knees.flatMap((knee) =>
@@ -127,7 +186,7 @@ function sweepSeries({ of, points, knees = [] }: ParameterSweep, side: Side): Me
     ),
     ...locks
       .filter((point) => side === "head" || !hasGrowingBacklog(point))
-      .flatMap((point) => figureSeries(point, formatSweptValue(of, point.value))),
+      .flatMap((point) => seriesOfTable(point, asked, formatSweptValue(of, point.value))),
   ];
 }
 
@@ -137,157 +196,33 @@ function sweepSeries({ of, points, knees = [] }: ParameterSweep, side: Side): Me
  */
 function kneeSeries({ arm }: SaturationPoint, points: readonly SweepPoint[]): MetricSeries[] {
   if (points.length === 0) return [];
+  const { name, label, unit, better } = lockFigures.knee;
   const measured = points.flatMap(({ value, rounds }) =>
     rounds.map(({ round, backlog }) => ({ round, value, backlog })),
   );
   const byRound = [...Map.groupBy(measured, ({ round }) => round)];
-  return [
-    {
-      group: arm,
-      metric: "knee",
-      name: "highest sustained rate",
-      unit: "jobs/s",
-      better: "higher",
-      gated: true,
-      floor: 0,
-      rounds: new Map(byRound.map(([round, own]) => [round, findSaturationPoint(own).heldPerSecond ?? 0])),
-    },
-  ];
-}
-
-/** The benchmark metrics that can fail a comparison. The others derive from these, or depend on a single event. */
-const GATED_FIGURES = new Set(["cycles", "fairness", "commands", "acquire.p50", "response.p50"]);
-
-function figureSeries(arm: ArmResult | SweepPoint, step?: string): MetricSeries[] {
-  const figures = chooseLoadMetrics([arm]).filter(({ metric }) => metric !== WAIT);
-  const series = figures.flatMap((figure) => {
-    const { metric, unit, better, read } = figure;
-    const values = arm.rounds.flatMap((round) => {
-      const value = read(round) ?? undefined;
-      return value === undefined ? [] : [[round.round, value] as const];
-    });
-    // Ratios to zero are undefined, so skip metrics with a zero value. A gated metric that drops to zero must still
-    // count.
-    if (!GATED_FIGURES.has(metric) && values.some(([, value]) => value === 0)) return [];
-    return {
-      group: arm.name,
-      metric,
-      name: step ? `${loadMetricLabel(figure)} at ${step}` : loadMetricLabel(figure),
-      step,
-      unit: unit === "ms" ? "ms" : "",
-      better,
-      gated: GATED_FIGURES.has(metric),
-      isExtreme: metric === "starvation",
-      // Compare Redis commands as an exact count only without contention. With contention, their number depends on how
-      // long workers wait.
-      isCount: metric === "commands" && !arm.hotKeys,
-      floor: unit === "ms" ? MIN_LATENCY_CHANGE_MS : 0,
-      overall: read(arm) ?? undefined,
-      rounds: new Map(values),
-    };
-  });
-  return [...series, ...waitSeries(arm, step)];
-}
-
-const latencyNames = {
-  acquire: "acquire",
-  grant: lockMetrics.grant.label,
-  release: "release",
-  response: "response",
-  acquireOutsideFaults: "acquire outside faults",
-};
-
-function latencySeries(
-  arm: ArmResult | SweepPoint,
-  kind: keyof typeof latencyNames,
-  pick: (figures: ArmFigures) => Latency | undefined,
-  gatedKind: boolean,
-): MetricSeries[] {
-  return percentiles.flatMap(({ metric, label, key, share }): MetricSeries[] => {
-    const rounds = new Map<number, number>();
-    for (const round of arm.rounds) {
-      const value = pick(round)?.[key] ?? 0;
-      if (value > 0) rounds.set(round.round, value);
-    }
-    if (rounds.size === 0) return [];
-    const needed =
-      gatedKind && metric in MIN_SAMPLES_PER_PERCENTILE
-        ? MIN_SAMPLES_PER_PERCENTILE[metric as keyof typeof MIN_SAMPLES_PER_PERCENTILE]
-        : undefined;
-    const perRound = medianOf(arm.rounds.map((round) => pick(round)?.count ?? 0));
-    const count = sum(arm.rounds, (round) => pick(round)?.count ?? 0);
-    const hasTooFewSamples = share !== undefined && !hasEnoughSamples(count, share);
-    return [
-      {
-        group: arm.name,
-        metric: `${kind}.${metric}`,
-        name: `${latencyNames[kind]} ${label}`,
-        unit: "ms",
-        better: "lower",
-        gated: needed !== undefined && perRound >= needed && !hasTooFewSamples,
-        hasTooFewSamples,
-        requests: needed === undefined ? undefined : { perRound, needed: arm.rounds.length > 1 ? needed : 2 * needed },
-        floor: MIN_LATENCY_CHANGE_MS,
-        rounds,
-      },
-    ];
-  });
-}
-
-/** The throughput: the share of done jobs in an open loop, or the cycles per second in a closed loop. */
-function rateSeries(arm: ArmResult): MetricSeries[] {
-  const base = { group: arm.name, better: "higher", gated: true, floor: 0 } as const;
-  const cycles = new Map<number, number>();
-  const achieved = new Map<number, number>();
-  for (const { round, cyclesPerSecond, jobs } of arm.rounds) {
-    if (cyclesPerSecond !== null && jobs.offered === 0) cycles.set(round, cyclesPerSecond);
-    if (jobs.offered > 0) achieved.set(round, jobs.executed / jobs.offered);
-  }
-  return [
-    ...(achieved.size > 0
-      ? [{ ...base, metric: "achieved", name: "share of jobs done", unit: "", rounds: achieved }]
-      : []),
-    ...(cycles.size > 0 ? [{ ...base, metric: "cycles", name: "cycles", unit: "cycles/s", rounds: cycles }] : []),
-  ];
-}
-
-function commandSeries(arm: ArmResult): MetricSeries[] {
-  const rounds = new Map<number, number>();
-  for (const round of arm.rounds) {
-    const commands = commandsPerJob(round);
-    if (commands !== undefined) rounds.set(round.round, commands);
-  }
-  if (rounds.size === 0) return [];
-  const name = `Redis commands per ${arm.jobs.offered > 0 ? "job" : "acquire"}`;
-  return [
-    {
-      group: arm.name,
-      metric: "commands",
-      name,
-      unit: "",
-      better: "lower",
-      gated: true,
-      isCount: true,
-      floor: 0,
-      rounds,
-    },
-  ];
+  const rounds = new Map(byRound.map(([round, own]) => [round, findSaturationPoint(own).heldPerSecond ?? 0]));
+  return [{ group: arm, metric: name, name: lowerFigureName(label), unit, better, gated: true, floor: 0, rounds }];
 }
 
 function convergeSeries({ crdts }: ConvergeResult): MetricSeries[] {
-  return crdts
-    .filter(({ mutant, schedulesPerSecond }) => mutant === undefined && schedulesPerSecond > 0)
-    .map(({ name, schedulesPerSecond, speeds }) => ({
-      group: name,
-      metric: "schedules",
-      name: "schedules",
+  const { name, better, read } = convergeFigures.schedules;
+  return crdts.flatMap((crdt) => {
+    const overall = read(crdt);
+    if (overall === undefined) return [];
+    const rounds = numbered(crdt.speeds?.length ? crdt.speeds : [overall]);
+    return {
+      group: crdt.name,
+      metric: name,
+      name,
       unit: "schedules/s",
-      better: "higher",
+      better,
       gated: true,
       floor: 0,
-      overall: schedulesPerSecond,
-      rounds: numbered(speeds !== undefined && speeds.length > 0 ? speeds : [schedulesPerSecond]),
-    }));
+      overall,
+      rounds,
+    };
+  });
 }
 
 function benchSeries({ benchmarks }: BenchResult): MetricSeries[] {

@@ -25,7 +25,7 @@ export function compareSpeedOfStoredRuns(
   const locks = pairBaseAndHeadLocks(base, head).filter(([{ lock }]) => lock && canUseReference(base, head));
   const referenced = locks.flatMap((sides) => applyLockRules(sides, options.thresholds, { isTiming: true }));
   const isSame = (one: ComparedMetric, other: ComparedMetric) =>
-    one.group === other.group && one.metric.replace("OutsideFaults", "") === other.metric;
+    one.group === other.group && one.metric === other.metric;
   // Keep regressions found in the raw timings: with --gate-unpaired, the user asserts that the machines are comparable.
   const proven = metrics.filter(({ verdict }) => verdict === "regressed");
   const standing = referenced.filter(
@@ -36,7 +36,7 @@ export function compareSpeedOfStoredRuns(
     .map((one) =>
       referenced.some(({ group }) => group === one.group) && one.metric !== "grant.p50"
         ? besideReferences(one)
-        : judgeByFactor(one, base, head),
+        : judgeByFactor(one),
     );
   const decided = new Set(referenced.filter(isBestCase).map(({ group }) => group));
   return [...standing, ...others.map((one) => allowForRedeliveries(one, base, head))].map((one) =>

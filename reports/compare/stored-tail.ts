@@ -4,10 +4,10 @@
 // round trips of the head's run suffer the same stalls. A tail has regressed only if neither the base's tail nor those
 // stalls can account for it.
 
+import type { LockCall } from "../../harness/results/figures/lock.ts";
 import type { Latency, LatencyBenchmark } from "../../harness/results/lock-schema.ts";
 import { latencyAtPercentiles, mergeLatencies } from "../../harness/statistics/histogram.ts";
 import { hasEnoughSamples, quantileConfidenceBounds } from "../../harness/statistics/quantiles.ts";
-import type { LockCall } from "../summary/reference.ts";
 
 /**
  * The lock calls of one round or benchmark slice, and the PING round trips sent with them. Virtual time has no PINGs.

@@ -1,9 +1,6 @@
 // Judges the timings of stored runs that have no PINGs as a reference, such as sweeps and runs with `--rate max`.
 
 import type { ComparedMetric } from "../../harness/results/compare-schema.ts";
-import type { LockResult } from "../../harness/results/lock-schema.ts";
-import { hasSameFaultsAndServers } from "./seeds.ts";
-import { locksToCompare } from "./series.ts";
 
 /**
  * The regression limit for runs that cannot be normalized for machine speed: every head round must be `factor` times as
@@ -11,17 +8,12 @@ import { locksToCompare } from "./series.ts";
  */
 export const CROSS_MACHINE_SLOWDOWN_LIMIT = { factor: 20, ms: 10 } as const;
 
-const BY_FACTOR = /^(acquire(OutsideFaults)?\.p50|(release|grant)\.p50|cycles)$/;
+const BY_FACTOR = /^((acquire|release|grant)\.p50|cycles)$/;
 
 /** Judges a timing that has no reference by `CROSS_MACHINE_SLOWDOWN_LIMIT`. */
-export function judgeByFactor(metric: ComparedMetric, base: LockResult, head: LockResult): ComparedMetric {
+export function judgeByFactor(metric: ComparedMetric): ComparedMetric {
   const { baseRounds, headRounds, better, verdict } = metric;
-  // The median acquire latency is not comparable if an injected pause may dominate it in only one of the runs.
-  const mayBePause =
-    metric.metric === "acquire.p50" && [base, head].some(hasPausedCalls) && !outlastsEveryGap(base, head);
-  const isCopy = metric.metric === "acquireOutsideFaults.p50" && ![base, head].some(hasPausedCalls);
-  if (metric.base === null || !BY_FACTOR.test(metric.metric) || mayBePause || isCopy || verdict === "regressed")
-    return metric;
+  if (metric.base === null || !BY_FACTOR.test(metric.metric) || verdict === "regressed") return metric;
   const { ms } = CROSS_MACHINE_SLOWDOWN_LIMIT;
   const factor = Math.max(CROSS_MACHINE_SLOWDOWN_LIMIT.factor, 1 + metric.threshold);
   const slowest = better === "lower" ? Math.max(...baseRounds) : Math.min(...baseRounds);
@@ -42,14 +34,3 @@ export function judgeByFactor(metric: ComparedMetric, base: LockResult, head: Lo
     note: "too large to be explained by different machines",
   };
 }
-
-const hasPausedCalls = ({ arms }: LockResult): boolean =>
-  arms.some(({ acquire, acquireOutsideFaults }) => acquireOutsideFaults.count < acquire.count);
-
-/**
- * Whether the head's lock is so slow that every acquire overlaps a pause. Excluding paused calls would then hide the
- * regression.
- */
-const outlastsEveryGap = (base: LockResult, head: LockResult): boolean =>
-  hasSameFaultsAndServers(base, head) &&
-  locksToCompare(head).some(({ acquireOutsideFaults }) => acquireOutsideFaults.count === 0);

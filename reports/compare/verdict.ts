@@ -8,7 +8,7 @@ import type {
 } from "../../harness/results/compare-schema.ts";
 import type { RunResult } from "../../harness/results/result-schema.ts";
 import { formatNumber, joinWithAnd, plural } from "../format.ts";
-import { NOT_TESTED } from "./findings.ts";
+import { NOT_TESTED, THRESHOLD_GROUP } from "./findings.ts";
 import { type CompareOptions, type RegressionThresholds, regressionThresholdOf, TOO_NOISY_NOTE } from "./judge.ts";
 
 interface Compared {
@@ -61,6 +61,12 @@ export function decideComparisonVerdict(
     );
   if (head.status === "interrupted") return outcome("inconclusive", "unknown", "The head run was interrupted.");
   const blocking = correctness.filter(({ blocks }) => blocks);
+  if (blocking.some(({ group }) => group === THRESHOLD_GROUP))
+    return outcome(
+      "inconclusive",
+      "unknown",
+      "These runs have no comparable measurement of that figure, or too few samples. Measure it in both, or remove the threshold.",
+    );
   // Ignore a lock run's own UNKNOWN status, and use its properties instead. The status may only reflect a missing
   // no-lock baseline.
   if (blocking.some(({ change }) => change === "unknown") || (head.status === "unknown" && of !== "lock"))

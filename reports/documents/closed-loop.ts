@@ -5,13 +5,13 @@ import { dotPlotWithRanges } from "../html/charts/bars.ts";
 import { renderTabGroup } from "../html/components.ts";
 import { findBottleneck } from "../summary/bottleneck.ts";
 import {
-  chooseLoadMetrics,
-  formatLoadMetric,
-  formatValue,
-  type LoadMetric,
-  loadMetricLabel,
+  chooseColumns,
+  type FigureColumn,
+  formatColumn,
+  formatFigureValue,
+  readColumn,
   spreadOverRounds,
-} from "../summary/load-figures.ts";
+} from "../summary/figure-columns.ts";
 import { lockColumnHeading } from "../summary/lock-figures.ts";
 
 // The parts of a report that only `--rate max` has.
@@ -21,10 +21,7 @@ export function closedLoopTable({ arms }: LockResult): ReportTable {
   return {
     head: ["", ...arms.map(lockColumnHeading)],
     align: ["left", ...repeatColumn("right", arms.length)],
-    rows: chooseLoadMetrics(arms).map((figure) => [
-      loadMetricLabel(figure),
-      ...arms.map((arm) => formatLoadMetric(figure, arm)),
-    ]),
+    rows: chooseColumns(arms).map((figure) => [figure.label, ...arms.map((arm) => formatColumn(figure, arm))]),
   };
 }
 
@@ -110,23 +107,21 @@ function nameBottlenecks({ arms, plan }: LockResult): string[] {
 
 /** Builds the chart section of a `--rate max` report, with one chart per metric that compares all locks. */
 export function closedLoopSection({ arms }: LockResult): ReportSection {
-  const chart = (figure: LoadMetric) => ({
-    title: loadMetricLabel(figure),
+  const chart = (figure: FigureColumn) => ({
+    title: figure.label,
     content: dotPlotWithRanges({
-      title: `${loadMetricLabel(figure)}, ${figure.better} is better`,
+      title: `${figure.label}, ${figure.better} is better`,
       note: "Dot: all rounds together. Line: from the lowest round to the highest.",
-      format: (value) => formatValue(figure, value),
+      format: (value) => formatFigureValue(figure, value),
       rows: arms.flatMap((arm) => {
-        const value = figure.read(arm) ?? undefined;
-        return value === undefined
-          ? []
-          : { name: lockColumnHeading(arm), value, range: spreadOverRounds(figure, arm.rounds) };
+        const value = readColumn(figure, arm);
+        return value === undefined ? [] : { name: lockColumnHeading(arm), value, range: spreadOverRounds(figure, arm) };
       }),
     }),
   });
   return {
     id: "locks",
     title: "Lock by lock",
-    blocks: [{ picture: () => renderTabGroup("figure-of", chooseLoadMetrics(arms).map(chart)) }],
+    blocks: [{ picture: () => renderTabGroup("figure-of", chooseColumns(arms).map(chart)) }],
   };
 }

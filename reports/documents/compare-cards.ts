@@ -1,7 +1,7 @@
 // The charts of a lock comparison: duplicates, acquire latency and throughput, for base and head.
 
 import type { ComparedLock, CompareResult, LockHeadlineMetrics } from "../../harness/results/compare-schema.ts";
-import { lockMetrics } from "../../harness/results/lock-metrics.ts";
+import { lockFigures } from "../../harness/results/figures/lock.ts";
 import type { ReportBlock } from "../document.ts";
 import { escapeAndTruncate, formatNumber } from "../format.ts";
 import { duplicateRateBarChart, horizontalBarChart, throughputBars } from "../html/charts/bars.ts";
@@ -37,7 +37,7 @@ function duplicates(lock: ComparedLock): Markup {
 }
 
 const acquireTitle = ({ base, head }: ComparedLock): string =>
-  base.hasPausedCalls || head.hasPausedCalls ? lockMetrics.acquireOutsideFaults.label : lockMetrics.acquire.label;
+  `${lockFigures.acquire.label}${base.hasPausedCalls || head.hasPausedCalls ? " outside pauses" : ""}`;
 
 function histogram(lock: ComparedLock, index: number): Markup {
   return latencyHistogram(

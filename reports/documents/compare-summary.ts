@@ -1,4 +1,5 @@
 // The first screen of a comparison, which the terminal, the HTML report and a pull request's summary share.
+
 import type { CompareResult } from "../../harness/results/compare-schema.ts";
 import { isBestCase } from "../compare/best-case.ts";
 import { NOISY_MACHINE_NOTE } from "../compare/lock-rules.ts";
@@ -6,15 +7,9 @@ import { CROSS_MACHINE_SLOWDOWN_LIMIT } from "../compare/unreferenced.ts";
 import { describeTooFewSamples, listMetrics } from "../compare/verdict.ts";
 import { listComparedDefects } from "../defects/list.ts";
 import type { ReportBlock, ReportTable, TableCell, TerminalSummary, TextTone } from "../document.ts";
-import { escapeAndTruncate, formatNumber } from "../format.ts";
+import { escapeAndTruncate, formatNumber, lowerFigureName } from "../format.ts";
 import { thresholdFlags } from "../summary/compare.ts";
-import {
-  type ComparisonRow,
-  isFigureRow,
-  listComparisonRows,
-  lowerFigureName,
-  type RowWord,
-} from "../summary/compare-rows.ts";
+import { type ComparisonRow, isFigureRow, listComparisonRows, type RowWord } from "../summary/compare-rows.ts";
 
 /** The figures that keep their row if they are the same. The others that are the same share one sentence. */
 const MAIN_FIGURES = [

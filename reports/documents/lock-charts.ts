@@ -1,5 +1,11 @@
 // The charts of duplicates, acquire latency and throughput, without and with the lock.
-import { collectLockMeasurements, type LatencyMetric, lockMetrics } from "../../harness/results/lock-metrics.ts";
+
+import { lockFigures } from "../../harness/results/figures/lock.ts";
+import {
+  collectLockMeasurements,
+  type LockLatency,
+  labelWithScope,
+} from "../../harness/results/figures/lock-figure.ts";
 import type { ArmResult, LockResult } from "../../harness/results/lock-schema.ts";
 import type { ReportDocument } from "../document.ts";
 import { formatMs, formatNumber } from "../format.ts";
@@ -34,7 +40,7 @@ export function headlineCharts(result: LockResult, timed: DrawnArms): ReportDocu
   const acquire = chooseAcquireLatencyMetric(result);
   const card = {
     id: "histogram",
-    title: acquire.label,
+    title: labelWithScope(acquire, collectLockMeasurements(result, compared[0]!.arm)),
     note: `${describeMeasurementPhase(acquire.phase, result)}.`,
     width: CARD_WIDTH,
   };
@@ -51,18 +57,25 @@ export function headlineCharts(result: LockResult, timed: DrawnArms): ReportDocu
  * latency benchmark.
  */
 export function drawPauseAndStallHistograms(result: LockResult, arms: DrawnArms): Markup {
-  const draw = (metric: LatencyMetric, note: string | undefined): Markup =>
-    latencyHistogram(
-      { id: `histogram-${metric.name}`, title: metric.label, note },
-      histogramSeries(metric, result, arms),
-      listChartLimits(result, metric.name),
-    );
-  const unfiltered =
-    "Every call of the latency benchmark, including those that were set aside because the machine stalled.";
-  return html`${draw(lockMetrics.pause, result.latency?.map(describeRedisPauseBenchmark).find(Boolean))}${draw(lockMetrics.unfilteredAcquire, unfiltered)}`;
+  const { pause, acquire } = lockFigures;
+  const pauseNote = result.latency?.map(describeRedisPauseBenchmark).find(Boolean);
+  const withPause = latencyHistogram(
+    { id: "histogram-pause", title: pause.label, note: pauseNote },
+    histogramSeries(pause, result, arms),
+    listChartLimits(result, pause.name),
+  );
+  const read: LockLatency["read"] = ({ latency }) =>
+    latency?.stalls?.isFiltered ? latency.stalls.unfiltered : undefined;
+  const note = "Every call of the latency benchmark, including those that were set aside because the machine stalled.";
+  const withStalls = latencyHistogram(
+    { id: "histogram-stalls", title: "Acquire with the machine's stalls", note },
+    histogramSeries({ read }, result, arms),
+    listChartLimits(result, acquire.name),
+  );
+  return html`${withPause}${withStalls}`;
 }
 
-function histogramSeries({ read }: LatencyMetric, result: LockResult, arms: DrawnArms): HistogramSeries[] {
+function histogramSeries({ read }: Pick<LockLatency, "read">, result: LockResult, arms: DrawnArms): HistogramSeries[] {
   return arms.flatMap(({ arm, label, series }) => {
     const latency = read(collectLockMeasurements(result, arm));
     if (!latency) return [];
@@ -73,7 +86,7 @@ function histogramSeries({ read }: LatencyMetric, result: LockResult, arms: Draw
 
 function drawFullLoad(result: LockResult, locks: DrawnArms): Markup {
   const baseline = locksAndMainBaseline(result).find(({ role }) => role === "control");
-  const withoutLock = baseline && lockMetrics.fullLoad.read(collectLockMeasurements(result, baseline));
+  const withoutLock = baseline && lockFigures.fullLoad.read(collectLockMeasurements(result, baseline));
   const bars = locks.flatMap(({ arm, series }) => {
     const { fullLoad } = collectLockMeasurements(result, arm);
     if (!fullLoad) return [];
@@ -89,7 +102,7 @@ function drawFullLoad(result: LockResult, locks: DrawnArms): Markup {
 
 /** Charts the sustained job rate, for runs that did not measure peak throughput. */
 function drawRate(result: LockResult, arms: DrawnArms): Markup {
-  const { label: title, read } = lockMetrics.rate;
+  const { label: title, read } = lockFigures.rate;
   const bars = arms.map(({ arm, series }): ChartBar => {
     const value = read(collectLockMeasurements(result, arm)) ?? 0;
     return { label: lockOrBaselineLabel(arm), series, value, text: formatNumber(value) };

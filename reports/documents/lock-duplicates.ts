@@ -1,5 +1,5 @@
 // Renders the HTML report's duplicate counts for each lock and handler, and one example of a duplicated job.
-import { lockMetrics } from "../../harness/results/lock-metrics.ts";
+import { lockFigures } from "../../harness/results/figures/lock.ts";
 import type { LockResult } from "../../harness/results/lock-schema.ts";
 import type { TextTone } from "../document.ts";
 import { escapeAndTruncate, formatNumber, plural, withNoBreakSpaces } from "../format.ts";
@@ -22,7 +22,7 @@ const CAREFUL_HEADING = html`<th scope="row">With<small>${ALREADY_DONE_CHECK_LAB
  */
 export function drawDuplicateJobsTable(result: LockResult): Markup {
   const { plainHandler } = result;
-  const { label } = lockMetrics.duplicates;
+  const { label } = lockFigures.duplicates;
   const arms = locksAndMainBaseline(result);
   const head = html`<tr><th scope="col"><span class="sr">Handler</span></th>${arms.map((arm) => html`<th scope="col">${lockOrBaselineLabel(arm)}</th>`)}</tr>`;
   const plainCells = arms.map(({ name }) => drawCell(plainHandler?.find(({ arm }) => arm === name)));

@@ -1,21 +1,21 @@
 // The metrics of a lock run as a table, each under the conditions in which it was measured.
 
+import { allLockFigures, hasFigure, lockFigures } from "../../harness/results/figures/lock.ts";
 import {
-  allLockMetrics,
-  type CountMetric,
   collectLockMeasurements,
-  isMetricMeasured,
-  type LatencyMetric,
+  type LockCount,
+  type LockFigure,
+  type LockLatency,
   type LockMeasurements,
-  type LockMetric,
+  labelWithScope,
   loadDurationMinutes,
-  lockMetrics,
   MEASUREMENT_PHASES,
-} from "../../harness/results/lock-metrics.ts";
+} from "../../harness/results/figures/lock-figure.ts";
 import type { ArmResult, Latency, LockResult } from "../../harness/results/lock-schema.ts";
 import { hasEnoughSamples } from "../../harness/statistics/quantiles.ts";
 import { type ReportTable, repeatColumn, type TableCell } from "../document.ts";
 import { formatMs, formatNumber, formatPercent, formatPercentile, MISSING_VALUE_DASH } from "../format.ts";
+import { formatFigureValue } from "../summary/figure-columns.ts";
 import { ALREADY_DONE_CHECK_LABEL } from "../summary/handler.ts";
 import { binLatencies, formatTextHistogram } from "../summary/histogram.ts";
 import { describeMeasurementPhase } from "../summary/lock-benchmarks.ts";
@@ -39,11 +39,11 @@ const INDENT = "\u00a0\u00a0";
 export const headlineTable = (result: LockResult): ReportTable | undefined =>
   tableOf(
     result,
-    allLockMetrics.filter((metric) => isOnScreen(metric, result)),
+    allLockFigures.filter((metric) => isOnScreen(metric, result)),
   );
 
 /** Builds a lock report's detailed table: every metric, and the duplicate jobs by cause. */
-export const metricTable = (result: LockResult): ReportTable | undefined => tableOf(result, allLockMetrics, true);
+export const metricTable = (result: LockResult): ReportTable | undefined => tableOf(result, allLockFigures, true);
 
 export const lockOrBaselineLabel = (arm: ArmResult): string =>
   arm.role === "lock" ? lockColumnHeading(arm) : "no lock";
@@ -52,35 +52,33 @@ export const lockOrBaselineLabel = (arm: ArmResult): string =>
  * Chooses the acquire latency for the report's histogram: from the latency benchmark if there was one, or else from the
  * job rounds.
  */
-export function chooseAcquireLatencyMetric(result: LockResult): LatencyMetric {
-  const { acquire, acquireOutsideFaults, acquireInRounds } = lockMetrics;
-  return [acquire, acquireOutsideFaults].find((metric) => isOnScreen(metric, result)) ?? acquireInRounds;
-}
+export const chooseAcquireLatencyMetric = (result: LockResult): LockLatency =>
+  isOnScreen(lockFigures.acquire, result) ? lockFigures.acquire : lockFigures.acquireInRounds;
 
 const columnsOf = (result: LockResult): LockMeasurements[] =>
   locksAndMainBaseline(result).map((arm) => collectLockMeasurements(result, arm));
 
-const isOnScreen = (metric: LockMetric, result: LockResult): boolean =>
-  columnsOf(result).some((from) => metric.read(from) !== undefined && metric.isOnScreen?.(from));
+const isOnScreen = (metric: LockFigure, result: LockResult): boolean =>
+  columnsOf(result).some((from) => hasFigure(metric, from) && metric.isOnScreen?.(from));
 
 type Row = [label: string, ...cells: TableCell[]];
 
 const indent = ([label, ...cells]: Row): Row => [INDENT + label, ...cells];
 
-function tableOf(result: LockResult, metrics: readonly LockMetric[], isDetailed = false): ReportTable | undefined {
+function tableOf(result: LockResult, metrics: readonly LockFigure[], isDetailed = false): ReportTable | undefined {
   const columns = columnsOf(result);
-  const rowsWithDetails = (metric: LockMetric): Row[] => {
+  const rowsWithDetails = (metric: LockFigure): Row[] => {
     const rows = rowsOf(metric, columns);
-    if (metric === lockMetrics.duplicates)
+    if (metric === lockFigures.duplicates)
       return duplicateRows(result, rows[0]!, isDetailed ? causeRows(locksAndMainBaseline(result)) : []);
     // Omit the text histogram from the detailed table, because the HTML report draws it as a chart.
     if (metric === chooseAcquireLatencyMetric(result) && !isDetailed)
       return [...rows, ...histogramRows(metric, columns).map(indent)];
-    return metric === lockMetrics.fullLoad ? [...rows, ...changeRows(columns).map(indent)] : rows;
+    return metric === lockFigures.fullLoad ? [...rows, ...changeRows(columns).map(indent)] : rows;
   };
   const rows = MEASUREMENT_PHASES.flatMap((phase): TableCell[][] => {
     const own = metrics
-      .filter((metric) => metric.phase === phase && columns.some((from) => isMetricMeasured(metric, from)))
+      .filter((metric) => metric.phase === phase && columns.some((from) => hasFigure(metric, from)))
       .flatMap(rowsWithDetails)
       .concat(phase === "latency" ? costRows(columns) : []);
     return own.length === 0
@@ -103,24 +101,26 @@ function tableOf(result: LockResult, metrics: readonly LockMetric[], isDetailed 
   return { ...table, narrow: { ...table, align: table.align.with(0, "text") } };
 }
 
-function rowsOf(metric: LockMetric, columns: readonly LockMeasurements[]): Row[] {
-  if (metric.kind === "latency") return latencyRows(metric, columns);
+function rowsOf(metric: LockFigure, columns: readonly LockMeasurements[]): Row[] {
+  if (metric.type === "latency") return latencyRows(metric, columns);
   const cells = columns.map((from): TableCell => {
-    if (metric.kind === "count") return countCell(metric, from);
+    if (metric.type === "count") return countCell(metric, from);
     const value = metric.read(from);
     if (value === undefined) return emptyTableCell();
-    if (metric.kind !== "rate") return plainTableCell(`${formatNumber(value, 2)} ${metric.unit}`.trim());
-    return plainTableCell(metric.phase === "saturation" ? formatJobsPerSecond(value) : formatNumber(value));
+    return plainTableCell(metric.unit === "jobs/s" ? formatJobsPerSecond(value) : formatFigureValue(metric, value));
   });
-  return [[metric.label, ...cells]];
+  return [[labelOf(metric, columns), ...cells]];
 }
 
-function countCell(metric: CountMetric, from: LockMeasurements): TableCell {
+const labelOf = (metric: LockFigure, columns: readonly LockMeasurements[]): string =>
+  labelWithScope(metric, columns.at(-1)!);
+
+function countCell(metric: LockCount, from: LockMeasurements): TableCell {
   const value = metric.read(from);
   if (!value) return emptyTableCell();
-  if (metric === lockMetrics.duplicates)
+  if (metric === lockFigures.duplicates)
     return { text: describeDuplicates(from.arm.jobs), tone: toneOfDuplicates(from.arm) };
-  if (metric === lockMetrics.lostLocks)
+  if (metric === lockFigures.lostLocks)
     return { text: `${formatNumber(value.seen)} of ${formatNumber(value.n)}`, tone: value.seen > 0 ? "bad" : "good" };
   return countTableCell(value.seen, metric.phase === "rounds");
 }
@@ -160,7 +160,7 @@ function changeRows(columns: readonly LockMeasurements[]): Row[] {
 function costRows(columns: readonly LockMeasurements[]): Row[] {
   const costs = columns.map((from) => ({
     roundTrips: from.costs && from.costs.acquire.roundTrips + from.costs.release.roundTrips,
-    cpuMs: lockMetrics.cpu.read(from),
+    cpuMs: lockFigures.cpu.read(from),
   }));
   const perMinute = columns.map(({ arm, result }) => arm.jobs.offered / loadDurationMinutes(result)).at(-1);
   if (!perMinute || costs.every(({ roundTrips, cpuMs }) => (roundTrips ?? cpuMs) === undefined)) return [];
@@ -185,7 +185,7 @@ function costRows(columns: readonly LockMeasurements[]): Row[] {
 
 const TEXT_BINS = 16;
 
-function histogramRows({ read }: LatencyMetric, columns: readonly LockMeasurements[]): Row[] {
+function histogramRows({ read }: LockLatency, columns: readonly LockMeasurements[]): Row[] {
   const timed = columns.filter((from) => read(from)?.count);
   const bins = binLatencies(
     timed.flatMap((from) => read(from) ?? []),
@@ -209,29 +209,18 @@ export function chooseTailPercentile(latencies: readonly Pick<Latency, "count">[
   return hasEnoughSamples(fewest, 0.9) ? "p90Ms" : "maxMs";
 }
 
-function latencyRows(metric: LatencyMetric, columns: readonly LockMeasurements[]): Row[] {
+function latencyRows(metric: LockLatency, columns: readonly LockMeasurements[]): Row[] {
   const measured = columns.flatMap((from) => metric.read(from) ?? []).filter(({ count }) => count > 0);
   if (measured.length === 0) return [];
   const key = metric.showsMaximum ? "maxMs" : chooseTailPercentile(measured);
   const cells = columns.map(metric.read).map((latency) => {
     if (latency === undefined || latency.count === 0) return emptyTableCell();
     // A run has few failovers, and its heading says how many.
-    const middle = metric === lockMetrics.downtime ? formatMs(latency.p50Ms) : formatPercentile(latency, "p50Ms");
+    const middle = metric === lockFigures.downtime ? formatMs(latency.p50Ms) : formatPercentile(latency, "p50Ms");
     const tail = formatMs(latency[key]);
     if (middle === MISSING_VALUE_DASH) return plainTableCell(`max ${formatMs(latency.maxMs)}`);
     const hasOneUnit = middle.split(" ")[1] === tail.split(" ")[1];
     return plainTableCell(`${hasOneUnit ? middle.split(" ")[0] : middle} / ${tail}`);
   });
-  return [[`${metric.label}${describeMissingJobs(metric, columns)} p50 / ${TAIL_PERCENTILE_LABELS[key]}`, ...cells]];
-}
-
-/**
- * A label suffix that counts jobs without a latency sample. They are the slowest jobs, so omitting them silently would
- * flatter the percentiles.
- */
-function describeMissingJobs({ read, isPerJob }: LatencyMetric, columns: readonly LockMeasurements[]): string {
-  const missing = Math.max(
-    ...columns.map((from) => from.arm.jobs.offered - (read(from)?.count ?? from.arm.jobs.offered)),
-  );
-  return isPerJob && missing > 0 ? ` (${formatNumber(missing)} never)` : "";
+  return [[`${labelOf(metric, columns)} p50 / ${TAIL_PERCENTILE_LABELS[key]}`, ...cells]];
 }

@@ -1,15 +1,14 @@
 // The first line of a lock report, and the single screen that a run prints.
 
 import { groupBy } from "../../harness/core/collections.ts";
+import { isClosedLoop, loadDurationMinutes } from "../../harness/results/figures/lock-figure.ts";
 import { NOT_GUARANTEED_MESSAGES } from "../../harness/results/lock-limits.ts";
-import { loadDurationMinutes } from "../../harness/results/lock-metrics.ts";
 import type { LockResult } from "../../harness/results/lock-schema.ts";
 import type { TerminalSummary } from "../document.ts";
 import { escapeAndTruncate, formatDuration, formatNumber, formatRunDuration, joinWithAnd, plural } from "../format.ts";
 import { assertionTable } from "../summary/assertions.ts";
 import { adviseOnJobHandler, describeQueueSettings } from "../summary/handler.ts";
 import { describeTtl } from "../summary/injected.ts";
-import { isClosedLoop } from "../summary/load-figures.ts";
 import { locksWithoutBaselines } from "../summary/lock.ts";
 import { explainMissingPeakThroughput } from "../summary/lock-benchmarks.ts";
 import { explainBacklog, lockColumnHeading } from "../summary/lock-figures.ts";

@@ -1,11 +1,10 @@
-import { commandsPerJob } from "../../harness/results/add-figures.ts";
-import { lockMetrics } from "../../harness/results/lock-metrics.ts";
+import { commandsPerJob, type LockCall, lockFigures } from "../../harness/results/figures/lock.ts";
 import type { ArmResult, Latency, LockResult } from "../../harness/results/lock-schema.ts";
 import { type ReportTable, repeatColumn, type TableCell, type TextTone } from "../document.ts";
 import { formatMs, formatNumber, formatPercentile, MISSING_VALUE_DASH } from "../format.ts";
 import { lockOrBaselineTitle } from "../summary/lock.ts";
 import { describeDuplicates } from "../summary/lock-figures.ts";
-import { formatMultiplier, type LockCall, latencyInRoundTrips } from "../summary/reference.ts";
+import { formatMultiplier, latencyInRoundTrips } from "../summary/reference.ts";
 
 interface Measure {
   label: string;
@@ -64,7 +63,7 @@ function measures(): Measure[] {
   return [
     { label: "Jobs", cell: ({ jobs }) => plainTableCell(formatNumber(jobs.offered)), shown: hadJobs },
     {
-      label: lockMetrics.duplicates.label,
+      label: lockFigures.duplicates.label,
       key: true,
       cell: (arm) => ({ text: describeDuplicates(arm.jobs), tone: toneOfDuplicates(arm) }),
       shown: hadJobs,
@@ -99,7 +98,7 @@ function measures(): Measure[] {
       cell: ({ jobs }) => plainTableCell(formatNumber(jobs.maxExecutionsOfOneJob)),
       shown: ({ jobs }) => jobs.maxExecutionsOfOneJob > 1,
     },
-    { label: lockMetrics.lost.label, cell: ({ jobs }) => countTableCell(jobs.lost, true), shown: hadJobs },
+    { label: lockFigures.lost.label, cell: ({ jobs }) => countTableCell(jobs.lost, true), shown: hadJobs },
     {
       label: "Dropped by policy",
       cell: ({ jobs }) => countTableCell(jobs.dropped, false),
@@ -220,10 +219,10 @@ export const roundsTable = ({ arms }: LockResult): ReportTable => ({
   head: [
     "Lock and round",
     "Jobs",
-    lockMetrics.duplicates.label,
+    lockFigures.duplicates.label,
     "concurrently",
-    lockMetrics.lost.label,
-    `${lockMetrics.acquireInRounds.label} p50`,
+    lockFigures.lost.label,
+    "Acquire outside pauses p50",
     "p99",
     "Response p99",
     "Done during the load, jobs/min",
@@ -233,7 +232,7 @@ export const roundsTable = ({ arms }: LockResult): ReportTable => ({
   rows: arms
     .flatMap((arm) => arm.rounds.map((round) => ({ ...round, name: lockOrBaselineTitle(arm).name })))
     .slice(0, maxRounds)
-    .map(({ name, round, jobs, acquire, response, throughputPerMin, starts }) => [
+    .map(({ name, round, jobs, acquireOutsideFaults: acquire, response, throughputPerMin, starts }) => [
       `${name}, round ${round}`,
       formatNumber(jobs.offered),
       formatNumber(jobs.duplicated),

@@ -1,6 +1,12 @@
 import { beginAlike, findingTag, USUAL_WARNING } from "../../harness/results/causes.ts";
-import { collectLockMeasurements, lockMetrics } from "../../harness/results/lock-metrics.ts";
-import type { ArmResult, FaultRecord, Latency, LockResult } from "../../harness/results/lock-schema.ts";
+import { allLockFigures, hasFigure } from "../../harness/results/figures/lock.ts";
+import {
+  collectLockMeasurements,
+  isClosedLoop,
+  type LockLatency,
+  labelWithScope,
+} from "../../harness/results/figures/lock-figure.ts";
+import type { ArmResult, FaultRecord, LockResult } from "../../harness/results/lock-schema.ts";
 import type { ReportBlock, ReportDocument } from "../document.ts";
 import { appendKeyBlockedDuration, groupFindingsByCause } from "../evidence/describe.ts";
 import { escapeAndTruncate, formatDuration, formatFaultTargets, formatNumber } from "../format.ts";
@@ -11,7 +17,6 @@ import { html, type Markup } from "../html/markup.ts";
 import type { SeriesName } from "../html/style.ts";
 import { assertionTable, listChartLimits } from "../summary/assertions.ts";
 import { adviseOnJobHandler, describeQueueSettings } from "../summary/handler.ts";
-import { isClosedLoop } from "../summary/load-figures.ts";
 import {
   describeDuplicateRateBounds,
   describeFailureTrials,
@@ -170,44 +175,20 @@ function planned(result: LockResult): ReportBlock[] {
   ];
 }
 
-/** The percentile charts, with a tab for each kind of latency. */
+/** The percentile charts, with a tab for each latency. Those of the benchmarks come first. */
 function latencies(result: LockResult, arms: readonly LockChartSeries<ArmResult>[]): Markup {
-  const locks = arms.filter(({ arm }) => arm.role === "lock");
-  const spectrum = (
-    id: string,
-    title: string,
-    of: readonly LockChartSeries<ArmResult>[],
-    pick: (arm: ArmResult) => Latency | undefined,
-    figure = "",
-  ) => {
-    const series = of.flatMap(({ arm, label, series: colour }) => {
-      const latency = pick(arm);
-      return latency ? [{ label, series: colour, latency }] : [];
-    });
-    return { title, content: percentileSpectrum({ id, title }, series, listChartLimits(result, figure)) };
-  };
-  const competing = locks.filter(({ arm }) => arm.hotKeys);
-  const charts = [
-    spectrum(
-      "benchmark",
-      lockMetrics.acquire.label,
-      locks,
-      (arm) => lockMetrics.acquire.read(collectLockMeasurements(result, arm)),
-      "acquire",
-    ),
-    spectrum("grant", lockMetrics.grant.label, competing, ({ grant }) => grant, "grant"),
-    spectrum("hand-over", "Hand-over", competing, ({ hotKeys }) => hotKeys?.handOver),
-    spectrum("acquire", lockMetrics.acquireInRounds.label, locks, ({ acquire }) => acquire, "acquireInRounds"),
-    spectrum(
-      "acquire-outside",
-      lockMetrics.acquireOutsideFaults.label,
-      locks,
-      (arm) => arm.acquireOutsideFaults,
-      "acquireOutsideFaults",
-    ),
-    spectrum("response", "From arrival to acknowledgement", arms, ({ response }) => response, "response"),
-    spectrum("service", "From delivery to acknowledgement", arms, ({ service }) => service),
-  ].filter(({ content }) => content.text !== "");
+  const measured = arms.map((one) => ({ ...one, from: collectLockMeasurements(result, one.arm) }));
+  const charts = allLockFigures
+    .filter((figure): figure is LockLatency => figure.type === "latency" && !figure.showsMaximum)
+    .toSorted((a, b) => Number(a.phase === "rounds") - Number(b.phase === "rounds"))
+    .flatMap((figure) => {
+      const own = measured.filter(({ from }) => hasFigure(figure, from));
+      if (own.length === 0) return [];
+      const [id, title] = [`${figure.name}-${figure.phase}`, labelWithScope(figure, own[0]!.from)];
+      const series = own.map(({ label, series, from }) => ({ label, series, latency: figure.read(from)! }));
+      return { title, content: percentileSpectrum({ id, title }, series, listChartLimits(result, figure.name)) };
+    })
+    .filter(({ content }) => content.text !== "");
   return charts.length === 0 ? html`` : renderTabGroup("latency-of", charts);
 }
 

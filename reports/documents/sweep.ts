@@ -1,4 +1,5 @@
 import { hasGrowingBacklog } from "../../harness/results/backlog.ts";
+import { isClosedLoop } from "../../harness/results/figures/lock-figure.ts";
 import {
   isSweptUnderFaults,
   type LockResult,
@@ -21,13 +22,7 @@ import { renderTabGroup } from "../html/components.ts";
 import type { SeriesName } from "../html/style.ts";
 import { listChartLimits } from "../summary/assertions.ts";
 import { findBottleneck } from "../summary/bottleneck.ts";
-import {
-  chooseSweepMetrics,
-  formatLoadMetric,
-  isClosedLoop,
-  isMetricApplicable,
-  loadMetricLabel,
-} from "../summary/load-figures.ts";
+import { chooseColumns, formatColumn, splitLabel } from "../summary/figure-columns.ts";
 import { lockColumnHeading } from "../summary/lock-figures.ts";
 import {
   describeSweep,
@@ -95,14 +90,14 @@ export function sweepChartSection(
     ...arm,
     series: arm.points[0]?.role === "lock" ? (`s${(locks++ % 6) + 1}` as SeriesName) : "s-control",
   }));
-  const figures = chooseSweepMetrics(
+  const figures = chooseColumns(
     lines.flatMap(({ points }) => points),
     isSweptUnderFaults(of),
   );
   const charts = () =>
     figures.map((shown, index) => ({
-      title: loadMetricLabel(shown),
-      content: sweepChart(`sweep-${index}`, of, shown, lines, shown.unit === "ms" ? limitsOf(shown.metric) : []),
+      title: shown.label,
+      content: sweepChart(`sweep-${index}`, of, shown, lines, shown.unit === "ms" ? limitsOf(shown.name) : []),
     }));
   return {
     id: "sweep",
@@ -112,9 +107,7 @@ export function sweepChartSection(
 }
 
 function stepTable({ of }: ParameterSweep, points: readonly SweepPoint[]): ReportTable {
-  const figures = chooseSweepMetrics(points, isSweptUnderFaults(of)).filter((figure) =>
-    isMetricApplicable(figure, points[0]!),
-  );
+  const figures = chooseColumns(points, isSweptUnderFaults(of));
   const hasJobs = points.some(({ jobs }) => jobs.offered > 0);
   const backlog = (point: SweepPoint): TableCell => {
     const missed = findMissedLimit(point);
@@ -122,16 +115,12 @@ function stepTable({ of }: ParameterSweep, points: readonly SweepPoint[]): Repor
     return hasGrowingBacklog(point) ? { text: "not sustained", tone: "strong" } : "sustained";
   };
   return {
-    head: [
-      lockColumnHeading(points[0]!),
-      ...(hasJobs ? [""] : []),
-      ...figures.map(({ name: [small, text] }) => ({ small, text })),
-    ],
+    head: [lockColumnHeading(points[0]!), ...(hasJobs ? [""] : []), ...figures.map(splitLabel)],
     align: ["left", ...repeatColumn("right", figures.length + 1)],
     rows: points.map((point) => [
       formatSweptValue(of, point.value),
       ...(hasJobs ? [backlog(point)] : []),
-      ...figures.map((figure) => formatLoadMetric(figure, point)),
+      ...figures.map((figure) => formatColumn(figure, point)),
     ]),
   };
 }

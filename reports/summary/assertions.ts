@@ -1,6 +1,8 @@
 // The limits of `--assert` in a lock report.
-import { formatAssertedValue, formatLimit } from "../../harness/results/lock-assertions.ts";
-import type { AssertionResult, LockResult } from "../../harness/results/lock-schema.ts";
+
+import type { AssertionResult } from "../../harness/results/assertion-schema.ts";
+import { formatAssertedValue, formatLimit } from "../../harness/results/figures/judged-assertion.ts";
+import type { LockResult } from "../../harness/results/lock-schema.ts";
 import type { ReportTable } from "../document.ts";
 import { escapeAndTruncate } from "../format.ts";
 import type { ChartLimit } from "../html/charts/figure.ts";
@@ -9,19 +11,22 @@ import { PROPERTY_STATE_SYMBOLS } from "./properties.ts";
 const OPERATOR_WORDS = { "<": "below", "<=": "at most", ">": "above", ">=": "at least" } as const;
 
 /** A row for each lock and limit. Undefined if the run has no limits. */
-export function assertionTable({ assertions = [] }: LockResult): ReportTable | undefined {
+export function assertionTable({ assertions = [] }: Pick<LockResult, "assertions">): ReportTable | undefined {
   if (assertions.length === 0) return undefined;
   const hasSeveralLocks = new Set(assertions.map(({ arm }) => arm)).size > 1;
+  const hasPlaces = assertions.some(({ where }) => where !== undefined);
   const rows = assertions.map((row) => {
     const { sign, tone } = PROPERTY_STATE_SYMBOLS[row.state];
     const lock = hasSeveralLocks ? `${escapeAndTruncate(row.arm, 40)}: ` : "";
     return [
       { text: `${sign} ${lock}${escapeAndTruncate(row.figure, 40)}`, tone },
       formatAssertedValue(row),
+      ...(hasPlaces ? [escapeAndTruncate(row.where ?? "", 60)] : []),
       `${OPERATOR_WORDS[row.operator]} ${formatLimit(row)}`,
     ];
   });
-  return { head: ["Limit on", "measured", "must be"], align: ["left", "right", "left"], rows };
+  const head = ["Limit on", "measured", ...(hasPlaces ? [""] : []), "must be"];
+  return { head, align: head.map((_, column) => (column === 1 ? "right" : "left")), rows };
 }
 
 /** Whether only limits keep a run from passing. Their messages are then the verdict's reason, and its headline. */

@@ -3,7 +3,7 @@ import { capitalizeFirstWord } from "../../harness/results/causes.ts";
 import type { ComparedMetric, CompareResult, CorrectnessChange } from "../../harness/results/compare-schema.ts";
 import { isBestCase } from "../compare/best-case.ts";
 import { EFFORT_GROUP } from "../compare/effort.ts";
-import { NOT_TESTED } from "../compare/findings.ts";
+import { NOT_TESTED, THRESHOLD_GROUP } from "../compare/findings.ts";
 import { isUnclear } from "../compare/verdict.ts";
 import { escapeAndTruncate, formatDuration, formatNumber, MISSING_VALUE_DASH } from "../format.ts";
 import { propertyStateLabel } from "./properties.ts";
@@ -37,6 +37,7 @@ export type FigureRow = ComparisonRow & { metric: ComparedMetric };
 export function listComparisonRows(result: CompareResult): ComparisonRow[] {
   const groups = new Set([...result.metrics, ...result.correctness].map(({ group }) => group));
   groups.delete(EFFORT_GROUP);
+  groups.delete(THRESHOLD_GROUP);
   const rows = [
     ...result.correctness.map((failure) => failureRow(failure, groups.size > 1)),
     ...result.metrics.map((metric) => figureRow(metric, result, groups.size > 1)),
@@ -98,9 +99,9 @@ function chooseWord(metric: ComparedMetric, { metrics }: CompareResult): RowWord
   if (isUnclear(metric)) return "unclear";
   if (!metric.gated || metric.verdict === "inconclusive") return undefined;
   if (metric.verdict !== "unchanged") return metric.verdict === "regressed" ? "worse" : "better";
-  // Beside a best-case cost, a benchmark's timing decides only if it clearly changed.
+  // Beside a best-case cost, a timing of the benchmark or the rounds decides only if it clearly changed.
   const hasBestCase = metrics.some((other) => other.group === metric.group && isBestCase(other));
-  return metric.evidence === "benchmark" && hasBestCase ? undefined : "same";
+  return (metric.evidence === "benchmark" || metric.evidence === "rounds") && hasBestCase ? undefined : "same";
 }
 
 /** A smaller change of a figure that counts as the same needs no explanation. */
@@ -164,7 +165,7 @@ export function formatFigure({ unit, name }: Pick<ComparedMetric, "unit" | "name
 }
 
 /** The calls that both the rounds and the latency benchmark time. */
-const TIMED_TWICE = /^(acquire|release) (?!outside)/;
+const TIMED_TWICE = /^(acquire|release) /;
 
 function nameFigure(metric: ComparedMetric, { metrics }: CompareResult, withGroup: boolean): string {
   const start = metric.name.lastIndexOf(": ");
@@ -173,10 +174,6 @@ function nameFigure(metric: ComparedMetric, { metrics }: CompareResult, withGrou
   const label = hasBenchmark && !metric.rule ? own.replace(TIMED_TWICE, "$1 in the rounds ") : own;
   return escapeAndTruncate(withGroup && owner ? `${owner}: ${label}` : capitalizeFirstWord(label), 100);
 }
-
-/** A figure's name within a sentence. Acronyms, Redis and the names of locks keep their case. */
-export const lowerFigureName = (name: string): string =>
-  name.includes(": ") ? name : name.replace(/^(?!Redis)[A-Z](?=[a-z])/, (letter) => letter.toLowerCase());
 
 /** A row in one line, for formats without tables. */
 export const describeRowBriefly = ({ base, head, change }: ComparisonRow): string =>

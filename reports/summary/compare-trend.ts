@@ -1,7 +1,8 @@
 // Words a trend: which runs it covers, and in which of them a figure began to get worse.
+
 import type { CompareResult, Trend } from "../../harness/results/compare-schema.ts";
-import { escapeAndTruncate, plural } from "../format.ts";
-import { isFigureRow, listComparisonRows, lowerFigureName } from "./compare-rows.ts";
+import { escapeAndTruncate, lowerFigureName, plural } from "../format.ts";
+import { isFigureRow, listComparisonRows } from "./compare-rows.ts";
 
 type TrendRun = Trend["runs"][number];
 

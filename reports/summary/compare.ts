@@ -1,9 +1,10 @@
 // Words a comparison for a reviewer: whether the change is worse, what got worse, and what to do.
+
 import { capitalizeFirstWord } from "../../harness/results/causes.ts";
 import type { ComparedMetric, ComparedRunSummary, CompareResult } from "../../harness/results/compare-schema.ts";
 import { isBestCase } from "../compare/best-case.ts";
 import { EFFORT_GROUP } from "../compare/effort.ts";
-import { NOT_TESTED } from "../compare/findings.ts";
+import { NOT_TESTED, THRESHOLD_GROUP } from "../compare/findings.ts";
 import { regressionThresholdOf } from "../compare/judge.ts";
 import type { NextStep, VerdictWording } from "../document.ts";
 import {
@@ -11,11 +12,12 @@ import {
   formatDuration,
   formatPercent,
   joinWithAnd,
+  lowerFigureName,
   lowerFirstWord,
   MISSING_VALUE_DASH,
   plural,
 } from "../format.ts";
-import { type ComparisonRow, isCause, listComparisonRows, lowerFigureName, type RowWord } from "./compare-rows.ts";
+import { type ComparisonRow, isCause, listComparisonRows, type RowWord } from "./compare-rows.ts";
 import { describeTrendBeginning, describeTrendRuns } from "./compare-trend.ts";
 
 export function comparisonVerdict(result: CompareResult): VerdictWording {
@@ -101,6 +103,8 @@ function describeDoubt(result: CompareResult, subject: string): string {
   const reduced = unclear.find(({ failure }) => failure?.group === EFFORT_GROUP);
   if (reduced)
     return `${head} tested much less than the base: ${reduced.head} ${reduced.name.toLowerCase()} instead of ${reduced.base}.`;
+  const unjudged = unclear.flatMap(({ failure }) => (failure?.group === THRESHOLD_GROUP ? `"${failure.what}"` : []));
+  if (unjudged.length > 0) return `Your threshold for ${joinWithAnd(shorten(unjudged))} could not be judged.`;
   const untested = unclear.filter(({ failure }) => failure?.change === "unknown");
   if (untested.length > 0) {
     const side = untested.every(({ failure }) => failure?.base === NOT_TESTED) ? "The base" : head;

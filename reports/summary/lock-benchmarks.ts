@@ -1,6 +1,6 @@
 // How the latency and throughput of a lock run were measured, and what limited them.
 import { toSentence } from "../../harness/results/causes.ts";
-import type { MeasurementPhase } from "../../harness/results/lock-metrics.ts";
+import type { MeasurementPhase } from "../../harness/results/figures/lock-figure.ts";
 import type { LatencyBenchmark, LockResult, PeakThroughput } from "../../harness/results/lock-schema.ts";
 import { escapeAndTruncate, formatDuration, formatMs, formatNumber, formatPercent, plural } from "../format.ts";
 import { findSaturatedResource } from "./bottleneck.ts";
@@ -35,6 +35,8 @@ export function describeMeasurementPhase(phase: MeasurementPhase, result: LockRe
       return "One instance of the lock in long use, in processor time";
     case "virtual time":
       return "In virtual time, the same on any machine";
+    case "sweep":
+      return "Over all steps of the sweep";
   }
 }
 
@@ -71,7 +73,7 @@ export function explainBenchmarks({ latency = [], fullLoad = [] }: LockResult): 
 }
 
 function explainLatency({ arm, acquire, perSecond, notGranted = 0 }: LatencyBenchmark): string {
-  const missing = notGranted > 0 ? ` Another ${formatNumber(notGranted)} attempts did not get the lock.` : "";
+  const missing = notGranted > 0 ? ` In all, ${plural(notGranted, "attempt")} did not get the lock.` : "";
   return `Latency of ${escapeAndTruncate(arm, 60)}: ${plural(acquire.count, "acquire")} of uncontended keys at ${formatNumber(perSecond)}/s, in a separate phase with the same jitter and no other fault.${missing}`;
 }
 

@@ -1,5 +1,5 @@
 import { findingTag } from "../../harness/results/causes.ts";
-import { loadDurationMinutes } from "../../harness/results/lock-metrics.ts";
+import { isClosedLoop, loadDurationMinutes } from "../../harness/results/figures/lock-figure.ts";
 import type {
   ArmResult,
   DuplicateRateBounds,
@@ -23,7 +23,6 @@ import {
 } from "../format.ts";
 import { isDecidedByAssertions } from "./assertions.ts";
 import { ALREADY_DONE_CHECK_LABEL } from "./handler.ts";
-import { isClosedLoop } from "./load-figures.ts";
 import { listPropertyNamesInState } from "./properties.ts";
 import { sweepHeadline } from "./sweep.ts";
 

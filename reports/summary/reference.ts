@@ -1,7 +1,6 @@
+import type { LockCall } from "../../harness/results/figures/lock.ts";
 import type { ArmFigures, Latency } from "../../harness/results/lock-schema.ts";
 import { formatNumber } from "../format.ts";
-
-export type LockCall = "acquire" | "release";
 
 type Timed = Pick<ArmFigures, "acquireOutsideFaults" | "release" | "reference">;
 

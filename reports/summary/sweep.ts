@@ -1,6 +1,6 @@
 import { formatDurationMs } from "../../harness/core/config/units.ts";
+import type { AssertionResult } from "../../harness/results/assertion-schema.ts";
 import {
-  type AssertionResult,
   type ChosenTtl,
   isSweptUnderFaults,
   type LockResult,

@@ -83,7 +83,8 @@ describe("comparing runs whose rounds were interleaved in pairs", () => {
       const result = noisyLockResult({ seed: 3, rounds: 12, noise: 0.001, change: -0.9 });
       const [arm] = result.arms.filter(({ role }) => role === "lock");
       // The latency is 60 µs, so a 20% increase is only 12 µs.
-      for (const round of arm?.rounds ?? []) round.acquire.p50Ms = 0.06 * (1 + change) + round.round * 1e-5;
+      for (const round of arm?.rounds ?? [])
+        round.acquireOutsideFaults.p50Ms = 0.06 * (1 + change) + round.round * 1e-5;
       return result;
     };
     const p50 = metric(compared(fast(0), fast(0.2)), "acquire.p50");
@@ -145,7 +146,7 @@ describe("comparing runs with only 20 requests per round", () => {
   /** Returns a result in which only the slowest 10% of requests are slower, by `factor`. */
   const slowTail = (factor: number, rounds = 8) => {
     const result = short({ seed: 2, rounds });
-    for (const { acquire } of result.arms.find(({ role }) => role === "lock")?.rounds ?? []) {
+    for (const { acquireOutsideFaults: acquire } of result.arms.find(({ role }) => role === "lock")?.rounds ?? []) {
       for (const key of ["p90Ms", "p99Ms", "p999Ms", "maxMs"] as const) acquire[key] = (acquire[key] ?? 0) * factor;
     }
     return result;
@@ -161,8 +162,8 @@ describe("comparing runs with only 20 requests per round", () => {
     const result = compared(short(), short({ seed: 2 }));
     expect(result).toMatchObject({ verdict: "unchanged", status: "passed" });
     const shown = reported("terminal", result, { width: 1000 }).replace(/\s+/g, " ");
-    expect(shown).toContain("Also the same: response time, share of jobs done.");
-    expect(result.statusReason).toContain("Tested: acquire p50, response p50 and share of jobs done.");
+    expect(shown).toContain("Also the same: share of jobs done, response time.");
+    expect(result.statusReason).toContain("Tested: share of jobs done, acquire p50 and response p50.");
     expect(shown).toContain("Too few samples for acquire p90/p99 and response p90/p99 (20 per round, 500 needed)");
     expect(shown).not.toContain("every metric");
   });

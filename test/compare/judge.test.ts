@@ -78,7 +78,7 @@ test.each([
   [paired, 2, 7],
   [stored, 1, 4],
   [stored, 2, 5],
-  [simulated, 2, 2],
+  [simulated, 2, 1],
 ])("with the options %j, comparing %d metrics needs %d rounds", (options, metrics, needed) => {
   const tested = flat(metrics).map((_, index) => pair(flat(3 + index), flat(3 + index)));
   const untested = pair([1], [1], { gated: false });
@@ -144,12 +144,15 @@ test.each([
   [[150, 151], "regressed", null],
   [[100, 100.1], "unchanged", null],
   [[60, 60.1], "improved", null],
-  [[100, 150], "inconclusive", "too noisy to tell"],
+  [[100, 150], "regressed", null],
+  [[102, 112], "unchanged", null],
+  [[90, 150], "unchanged", null],
+  [[10, 99], "improved", null],
   [[120, 120, 9_000], "regressed", null],
   [[100, 300, 300], "regressed", "far beyond the threshold"],
-  [[150], "inconclusive", "not enough rounds"],
+  [[150], "regressed", null],
   [[221], "regressed", "far beyond the threshold"],
-  [[219], "inconclusive", "not enough rounds"],
+  [[219], "regressed", null],
   [[230, 9_000], "regressed", "far beyond the threshold"],
 ])("in virtual time, a metric that goes from 100 to %j is judged %s", (head, verdict, note) => {
   expect(judge(pair(flat(head.length), head), simulated)).toMatchObject({

@@ -61,18 +61,18 @@ const inRounds = (change) => (head, at, factor) => {
 const ofLock = {
   ...ofTable,
   slower: inRounds((round, factor) => {
-    for (const latency of [round.acquire, round.response, round.grant])
+    for (const latency of [round.acquireOutsideFaults, round.response, round.grant])
       for (const key of ["p50Ms", "p90Ms", "p99Ms"]) latency[key] &&= latency[key] * factor;
   }),
   "fewer requests": inRounds((round, factor) => {
-    for (const latency of [round.acquire, round.response, round.grant])
+    for (const latency of [round.acquireOutsideFaults, round.response, round.grant])
       latency.count = Math.ceil(latency.count / factor);
   }),
   "more commands": inRounds((round, factor) => {
     round.redisUsage.commands *= factor;
   }),
   "no figures": inRounds((round) => {
-    for (const kind of ["acquire", "response", "grant"]) round[kind] = { count: 0 };
+    for (const kind of ["acquireOutsideFaults", "response", "grant"]) round[kind] = { count: 0 };
     if (round.hotKeys) round.hotKeys.fairness = null;
   }),
   backlog(head, at) {

@@ -25,38 +25,33 @@ const lock = (rounds, role = "lock") => ({
   kind: "lock",
   config: {},
   plan: {},
-  arms: [{ name: "a", role, jobs: rounds[0].jobs, rounds }],
+  arms: [{ name: "a", role, jobs: rounds[0].jobs, cyclesPerSecond: rounds[0].cyclesPerSecond, rounds }],
 });
 
 test("a percentile can fail a comparison only if rounds have enough requests for it, and rounds without a value are skipped", () => {
   const acquire = { count: 50, p50Ms: 1, p90Ms: 2, p99Ms: 3, p999Ms: 4, maxMs: 5 };
   const median = { ...none, count: 50, p50Ms: 6 };
   const result = lock([
-    round(1, { acquire, release: median, response: median, acquireOutsideFaults: median }),
-    round(2, { acquire: { ...none, count: 50, p50Ms: 0 } }),
+    round(1, { acquireOutsideFaults: acquire, release: median, response: median }),
+    round(2, { acquireOutsideFaults: { ...none, count: 50, p50Ms: 0 } }),
   ]);
   expect(lines(result)).toEqual([
     "a|acquire.p50|acquire p50|ms|lower|true|0.05|1,1",
     "a|acquire.p90|acquire p90|ms|lower|true|0.05|1,2",
     "a|acquire.p99|acquire p99|ms|lower|false|0.05|1,3",
-    "a|acquire.p999|acquire p99.9|ms|lower|false|0.05|1,4",
-    "a|acquire.max|acquire maximum|ms|lower|false|0.05|1,5",
+    "a|acquire.p99.9|acquire p99.9|ms|lower|false|0.05|1,4",
+    "a|acquire.max|acquire max|ms|lower|false|0.05|1,5",
     "a|release.p50|release p50|ms|lower|true|0.05|1,6",
     "a|response.p50|response p50|ms|lower|true|0.05|1,6",
-    "a|acquireOutsideFaults.p50|acquire outside faults p50|ms|lower|false|0.05|1,6",
   ]);
   const needed = extractMetricSeries(result as never).map(({ requests }) => requests?.needed);
-  expect(needed).toEqual([10, 50, 500, undefined, undefined, 10, 10, undefined]);
+  expect(needed).toEqual([10, 50, 500, undefined, undefined, 10, 10]);
 });
 
 test("a comparison measures throughput as the share of completed jobs or as lock cycles per second, and uses the no-lock baseline if a run has no lock", () => {
   const jobs = { ...template.jobs, offered: 4, executed: 3 };
-  expect(lines(lock([round(1, { jobs, cyclesPerSecond: 9 })], "control"))).toEqual([
-    "a|achieved|share of jobs done||higher|true|0|1,0.75",
-  ]);
-  expect(lines(lock([round(1, { cyclesPerSecond: 9 }), round(2)]))).toEqual([
-    "a|cycles|cycles|cycles/s|higher|true|0|1,9",
-  ]);
+  expect(lines(lock([round(1, { jobs })], "control"))).toEqual(["a|achieved|share of jobs done||higher|true|0|1,0.75"]);
+  expect(lines(lock([round(1, { cyclesPerSecond: 9 }), round(2)]))).toEqual(["a|cycles|cycles/s||higher|true|0|1,9"]);
 });
 
 test("a CRDT's search speed is compared, unless it is deliberately broken or was not timed", () => {

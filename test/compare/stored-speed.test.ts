@@ -71,7 +71,13 @@ describe("comparing two stored runs that also timed plain Redis round trips", ()
     const head = run({ sleepMs: 4_000 });
     const lock = head.arms.at(-1);
     for (const figures of [lock, ...lock.rounds]) figures.acquireOutsideFaults = latency([]);
-    expect(regressed(compared(run(), head, { paired: false }))).toEqual(["acquire.p50"]);
+    const { status, correctness } = compared(run(), head, { paired: false });
+    expect([status, correctness.map(({ what }) => what)]).toEqual(["failed", ["acquire p50"]]);
+  });
+
+  test("a threshold on a figure that was not compared keeps the comparison from passing", () => {
+    const { status, correctness } = judge({}, {}, { thresholds: { fairness: 0.1, "acquire.p50": 2, knee: 0.1 } });
+    expect([status, correctness.map(({ what }) => what)]).toEqual(["unknown", ["fairness", "knee"]]);
   });
 
   test("a comparison of stored runs reports a faster lock as improved", () => {
@@ -89,7 +95,7 @@ describe("comparing two stored runs that also timed plain Redis round trips", ()
   });
 
   test("under a raised --threshold, a slowdown is inconclusive only within the noise of that threshold", () => {
-    const thresholds = { p50: 19, p90: 19, p99: 19 };
+    const thresholds = { p50: 19, p90: 19 };
     const statuses = [7, 19, 25].map((roundTrips) => judge({}, { roundTrips }, { thresholds }).status);
     expect(statuses).toEqual(["passed", "unknown", "failed"]);
   });

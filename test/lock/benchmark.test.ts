@@ -157,6 +157,19 @@ describe("latency", () => {
   test("the latency benchmark does not count a refused acquire as a fast sample", async () => {
     const cycles = await callThroughStall(0, { outcome: "refused" });
     expect(summariseLockLatencies(cycles, 100)).toMatchObject({ notGranted: 1, acquire: { count: 0 } });
-    expect(summariseLatencyFromDueTime(cycles, 10)).toMatchObject({ errors: 1, unfinished: 9, acquire: { count: 0 } });
+  });
+
+  test("a request that failed, or was never sent, counts in the latency across a pause", async () => {
+    const cycles = await callThroughStall(0, { outcome: "refused" });
+    const acquire = { count: 10, maxMs: expect.closeTo(2_500, -1) };
+    expect(summariseLatencyFromDueTime(cycles, 10, 2_500)).toMatchObject({ errors: 1, unfinished: 9, acquire });
+  });
+
+  test("a call that failed counts in the latency with its duration", () => {
+    const cycles = Array.from({ length: 100 }, (_, index) =>
+      index % 10 === 0 ? { failure: "acquire failed", failedAcquireNs: 1e9 } : { acquireNs: 1e6, releaseNs: 1e6 },
+    );
+    const acquire = { count: 100, p99Ms: expect.closeTo(1_000, -1) };
+    expect(summariseLockLatencies(cycles, 1_000)).toMatchObject({ notGranted: 10, acquire });
   });
 });

@@ -3,7 +3,6 @@
 
 // How `harness lock` plans long runs, limits and failovers. Nothing runs here.
 import { describe, expect, test } from "vitest";
-import { lockThresholdNames } from "../../harness/results/lock-metrics.ts";
 import { planLockRun } from "../support/lock-request.ts";
 
 describe("a long run", () => {
@@ -49,35 +48,23 @@ describe("a long run", () => {
 });
 
 describe("a limit", () => {
-  test("can be set on every figure of compare --threshold", async () => {
-    const { parseAssertion } = await import("../../harness/lock/assertions/assertion.ts");
-    const isAccepted = (text) => {
-      try {
-        return Boolean(parseAssertion(text));
-      } catch {
-        return false;
-      }
-    };
-    const without = lockThresholdNames.filter(
-      (name) => !["<5ms", "<=2", ">=9/s"].some((end) => isAccepted(name + end)),
-    );
-    expect(without).toEqual([]);
-  });
-
   test.each([
-    ["acquire.p99<5ms", { virtual: "true" }, "virtual time measures none"],
-    ["acquire.p99<5ms", { skipTests: "benchmarks" }, "the latency benchmark is skipped (--skip-tests)"],
+    ["cpu<5ms", { virtual: "true" }, "virtual time does not measure it"],
+    ["acquire.p99<5ms", { skipTests: "benchmarks" }, "it needs 3000 jobs"],
+    ["cpu<5ms", { skipTests: "benchmarks" }, "the latency test is skipped (--skip-tests)"],
     [
       "acquire.p99<5ms",
       { faults: "none", duration: "3s" },
       "it needs 1000 jobs, and this run has 60. Use --duration 50s",
     ],
     ["fullLoad>=1000/s", { redis: "redis://127.0.0.1:1" }, "--allow-saturation"],
-    ["acquire.roundTrips<=1", { sweep: "rate" }, "a sweep does not count commands"],
-    ["leaks.timers<=0", { skipTests: "leaks" }, "the leak test is skipped"],
+    ["acquire.roundTrips<=1", { sweep: "rate" }, "a sweep does not count it"],
+    ["leaks.timers<=0", { skipTests: "leaks" }, "the leaks test is skipped"],
     ["pause.p50<1s", { pause: "0" }, "Redis never pauses"],
     ["lostLocks<=0", {}, "this run has no failover"],
-    ["duplicates<=0", { rate: "max" }, "--rate max runs no jobs"],
+    ["duplicates<=0", { rate: "max" }, "Use a fixed --rate"],
+    ["fairness>=0.8", {}, "Use --rate max --keys 1"],
+    ["knee>=100/s", {}, "Add --sweep rate"],
     ["rate>=2000/min", {}, "only 1200/min are offered"],
   ])("%s is refused with %j, because the run would not measure it", async (limit, options, message) => {
     await expect(planLockRun({ assert: limit, ...options })).rejects.toMatchObject({

@@ -7,13 +7,13 @@ import { summariseLatencies } from "../../harness/statistics/histogram.ts";
 const nothing = summariseLatencies([]);
 const roundOf = (loadStartNs: number, acquiresNs: number[]) => ({
   loadStartNs,
-  acquire: summariseLatencies(acquiresNs),
+  acquireOutsideFaults: summariseLatencies(acquiresNs),
   response: nothing,
   service: nothing,
 });
 const arms = [
-  { name: "mine(a=1, b=2)", rounds: [roundOf(9e9, [3e6]), roundOf(1e9, [1e6, 2e6, 5e9])] },
-  { name: "set-nx", rounds: [roundOf(5e9, [250_000])] },
+  { name: "mine(a=1, b=2)", role: "lock", rounds: [roundOf(9e9, [3e6]), roundOf(1e9, [1e6, 2e6, 5e9])] },
+  { name: "set-nx", role: "lock", rounds: [roundOf(5e9, [250_000])] },
 ];
 const result = { startedAt: "2026-01-01T00:00:00.000Z", plan: { roundMs: 2_500 }, arms } as unknown as LockResult;
 

@@ -10,7 +10,7 @@ import {
 import { HarnessError } from "../../core/errors.ts";
 import { startSupervisor } from "../../core/supervisor/parent.ts";
 import type { CompareResult } from "../../results/compare-schema.ts";
-import { collectLockMeasurements } from "../../results/lock-metrics.ts";
+import { collectLockMeasurements } from "../../results/figures/lock-figure.ts";
 import type { RunResult } from "../../results/result-schema.ts";
 import { mergeRunsAsRounds } from "../../results/unite-rounds.ts";
 import { roundsForComparison } from "../../statistics/significance.ts";

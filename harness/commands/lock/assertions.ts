@@ -4,13 +4,17 @@ import { isPerformanceOnly } from "../../contracts/lock-plan.ts";
 import { formatDurationMs, formatRate } from "../../core/config/units.ts";
 import { invalidOptionsError } from "../../core/errors.ts";
 import { isBuiltInWorkload } from "../../core/folders.ts";
-import { type Assertion, countNeededSamples, isWithinLimit } from "../../lock/assertions/assertion.ts";
+import type { LockAssertion } from "../../lock/assertions/assertion.ts";
 import { benchmarkDurationFactor } from "../../lock/benchmark/phase.ts";
 import { isFailover } from "../../lock/checks/failover.ts";
 import type { MatrixLock } from "../../lock/matrix/cells.ts";
-import type { LockOptionValues } from "../../lock/options.ts";
-import { lockMetrics } from "../../results/lock-metrics.ts";
-import type { LockTest } from "../../results/lock-tests.ts";
+import { hasHotKeys, type LockOptionValues } from "../../lock/options.ts";
+import { hasOnlyWorkloadCommands } from "../../lock/run/server-counters.ts";
+import { isWithinLimit } from "../../results/figures/assertion.ts";
+import { countNeededSamples } from "../../results/figures/figure.ts";
+import { lockFigures } from "../../results/figures/lock.ts";
+import type { Condition, Load, LockFigure, MeasurementPhase } from "../../results/figures/lock-figure.ts";
+import type { LockTest, LockTestName } from "../../results/lock-tests.ts";
 
 interface PlannedRun {
   values: LockOptionValues;
@@ -19,105 +23,109 @@ interface PlannedRun {
   locks: readonly MatrixLock[];
 }
 
-/** Returns why the figure will not be measured and what to do, or false if this rule sees no obstacle. */
-type Rule = (assertion: Assertion, run: PlannedRun) => string | false;
+/** Returns what the run lacks and what to do, or false if it lacks nothing. */
+type Obstacle = (run: PlannedRun) => string | false;
 
 const hasFault = ({ rounds }: LockPlan, names: readonly string[]): boolean =>
   rounds.some(({ faults }) => faults.some(({ name }) => names.includes(name)));
 
-/** Rounds without faults measure acquire and release themselves, if no benchmark does. */
-const isFromRounds = ({ metric }: Assertion, { plan, tests }: PlannedRun): boolean =>
-  metric.phase === "rounds" ||
-  ((metric === lockMetrics.acquire || metric === lockMetrics.release) &&
-    isPerformanceOnly(plan) &&
-    tests.some(({ name, skipped }) => name === "latency" && skipped !== undefined));
+const needsTest =
+  (test: LockTestName): Obstacle =>
+  ({ tests }) => {
+    const { skipped } = tests.find(({ name, skipped }) => name === test && skipped !== undefined) ?? {};
+    return skipped !== undefined && `the ${test} test is skipped (${skipped}). Change that`;
+  };
 
-const RULES: readonly Rule[] = [
-  ({ metric }, { values }) =>
-    values.virtual &&
-    (metric.kind === "latency" || !["rounds", "virtual time"].includes(metric.phase)) &&
-    "it is a timing, and virtual time measures none. Remove --virtual, or limit a count such as acquire.roundTrips",
-  ({ metric }, { values, locks }) =>
-    metric.phase === "virtual time" &&
-    (values.sweep
-      ? "a sweep does not count commands. Check this limit in a run without --sweep"
-      : locks.some(({ queue, isBridged }) => queue !== undefined || isBridged) &&
-        "it is counted in virtual time, which needs a lock in JavaScript. Limit a latency instead"),
-  ({ metric }, { tests }) => {
-    const { skipped } = tests.find(({ name, skipped }) => name === "leaks" && skipped !== undefined) ?? {};
-    return (
-      metric.name.startsWith("leaks.") && skipped !== undefined && `the leak test is skipped (${skipped}). Change that`
-    );
-  },
-  (assertion, run) => {
-    const { phase } = assertion.metric;
-    if (phase === "virtual time" || isFromRounds(assertion, run)) return false;
-    const test = phase === "saturation" ? "throughput" : "latency";
-    const { skipped } = run.tests.find(({ name, skipped }) => name === test && skipped !== undefined) ?? {};
-    const instead = assertion.metric === lockMetrics.acquire ? ", or limit acquireOutsideFaults of the rounds" : "";
-    return skipped !== undefined && `the ${test} benchmark is skipped (${skipped}). Change that${instead}`;
-  },
-  ({ metric }, { locks }) =>
-    metric.phase === "long use" &&
+const CONDITIONS: Readonly<Record<Condition, Obstacle>> = {
+  "real time": ({ values }) => values.virtual && "virtual time does not measure it. Remove --virtual",
+  JavaScript: ({ locks }) =>
+    locks.some(({ isBridged }) => isBridged) && "it is measured only for a lock in JavaScript. Limit a latency instead",
+  "own JavaScript": ({ locks }) =>
     locks.some(({ module, isBridged }) => isBuiltInWorkload(module) || isBridged) &&
     "it is measured only for your own lock in JavaScript. Pass one with --lock FILE",
-  ({ metric }, { plan }) =>
-    metric.phase === "long use" &&
-    benchmarkDurationFactor(plan) < 1 &&
-    "a short run skips it. Use the default --duration, or a longer one",
-  ({ metric }, { values }) =>
-    ["best case", "long use"].includes(metric.phase) &&
+  "full length": ({ plan }) =>
+    benchmarkDurationFactor(plan) < 1 && "a short run skips it. Use the default --duration, or a longer one",
+  "leak test": needsTest("leaks"),
+  saturation: ({ values }) =>
     values.redis.length > 0 &&
     !values.allowSaturation &&
     "it would put your Redis under full load. Add --allow-saturation",
-  ({ metric }, { locks }) =>
-    metric.kind === "cpu" &&
-    locks.some(({ isBridged }) => isBridged) &&
-    "it is measured only for a lock in JavaScript. Limit a latency instead",
-  ({ metric }, { plan }) =>
-    (metric.phase === "pause" || metric === lockMetrics.acquireInBursts) &&
+  pause: ({ plan }) =>
     !hasFault(plan, ["redis-pause", ...(plan.topology === "external" ? ["partition"] : [])]) &&
     "Redis never pauses in this run. Use the default faults",
-  ({ metric }, { plan }) =>
-    (metric === lockMetrics.downtime || metric === lockMetrics.lostLocks) &&
+  failover: ({ plan }) =>
     !plan.rounds.some(({ faults }) => faults.some((fault) => isFailover(fault, plan))) &&
     "this run has no failover. Add --topology sentinel --faults failover",
-  ({ metric }, { plan }) =>
-    plan.load.kind === "max" &&
-    metric.phase === "rounds" &&
-    ![lockMetrics.acquireInRounds.name, ...(plan.load.hotKeys ? [lockMetrics.grant.name] : [])].includes(metric.name) &&
-    "--rate max runs no jobs. Use a fixed --rate, or limit acquire",
-  (assertion, { values: { rate, sweep } }) =>
-    assertion.metric === lockMetrics.rate &&
-    rate !== "max" &&
-    sweep?.of !== "rate" &&
-    !isWithinLimit(assertion, rate.perMinute) &&
-    `only ${formatRate(rate)} are offered. Raise --rate`,
-  (assertion, run) => {
-    const { rate, duration, sweep } = run.values;
-    if (assertion.metric.kind !== "latency" || !isFromRounds(assertion, run) || rate === "max") return false;
-    if (assertion.metric === lockMetrics.downtime)
-      return assertion.percentile !== 100 && "a run has too few failovers for a percentile. Limit downtime.max";
-    // Under the default faults, about two calls in three fall into a pause or the burst after it.
-    const jobsPerCall = assertion.metric === lockMetrics.acquireOutsideFaults && !isPerformanceOnly(run.plan) ? 3 : 1;
-    const [needed, jobs] = [
-      jobsPerCall * countNeededSamples(assertion),
-      Math.floor((rate.perMinute * duration) / 60_000),
-    ];
-    const enoughMs = Math.ceil((60 * needed) / rate.perMinute) * 1_000;
-    return (
-      sweep?.of !== "rate" &&
-      jobs < needed &&
-      `it needs ${needed} jobs, and this run has ${jobs}. Use --duration ${formatDurationMs(enoughMs)}`
-    );
-  },
-];
+  crash: ({ plan }) => !hasFault(plan, ["worker-kill"]) && "no worker crashes in this run. Add --faults crashes",
+  "no faults": ({ plan }) => !isPerformanceOnly(plan) && "it is measured only without faults. Add --faults none",
+  "counted commands": ({ values, plan }) =>
+    !(values.virtual || plan.trace || hasOnlyWorkloadCommands(plan)) &&
+    "the lock's commands cannot be told from others on these servers. Limit acquire.commands instead",
+};
+
+const PHASES: Readonly<Record<MeasurementPhase, readonly Obstacle[]>> = {
+  rounds: [],
+  latency: [CONDITIONS["real time"], needsTest("latency")],
+  pause: [CONDITIONS["real time"], needsTest("latency"), CONDITIONS.pause],
+  saturation: [CONDITIONS["real time"], needsTest("throughput")],
+  "best case": [CONDITIONS["real time"], needsTest("latency")],
+  "long use": [CONDITIONS["real time"], needsTest("latency")],
+  "virtual time": [
+    ({ values }) => values.sweep !== undefined && "a sweep does not count it. Check this limit without --sweep",
+    ({ locks }) =>
+      locks.some(({ queue, isBridged }) => queue !== undefined || isBridged) &&
+      "it is counted in virtual time, which needs a lock in JavaScript. Limit a latency instead",
+  ],
+  sweep: [({ values }) => values.sweep?.of !== "rate" && "only a rate sweep measures it. Add --sweep rate"],
+};
+
+const LOAD_OPTIONS: Readonly<Record<Load, string>> = {
+  jobs: "a fixed --rate",
+  max: "--rate max",
+  "hot keys": "--rate max --keys 1",
+};
+
+const plannedLoad = (values: LockOptionValues): Load =>
+  hasHotKeys(values) ? "hot keys" : values.rate === "max" ? "max" : "jobs";
+
+function findTooFewSamples(assertion: LockAssertion, figure: LockFigure, { values, plan }: PlannedRun): string | false {
+  const { rate, duration, sweep } = values;
+  const [{ percentile }] = assertion.aggregates;
+  if (figure.type !== "latency" || figure.phase !== "rounds" || rate === "max" || sweep?.of === "rate") return false;
+  if (figure.showsMaximum)
+    return percentile !== "max" && `the rounds have too few samples for a percentile. Limit ${figure.name}.max`;
+  // Under the default faults, about two calls in three fall into a pause or the burst after it.
+  const jobsPerCall = figure.covers && !isPerformanceOnly(plan) ? 3 : 1;
+  const needed = jobsPerCall * countNeededSamples(percentile);
+  const jobs = Math.floor((rate.perMinute * duration) / 60_000);
+  const enoughMs = Math.ceil((60 * needed) / rate.perMinute) * 1_000;
+  return (
+    jobs < needed && `it needs ${needed} jobs, and this run has ${jobs}. Use --duration ${formatDurationMs(enoughMs)}`
+  );
+}
+
+/** Returns why no entry with the limit's name will be measured, and what to do. */
+function findObstacle(assertion: LockAssertion, run: PlannedRun): string | undefined {
+  const { rate, sweep } = run.values;
+  const named = assertion.aggregates.map(({ figure }) => figure);
+  const figures = named.filter(({ loads }) => loads?.includes(plannedLoad(run.values)) ?? true);
+  if (figures.length === 0) {
+    const loads = named.flatMap(({ loads = [] }) => loads.map((load) => LOAD_OPTIONS[load]));
+    return `this load does not measure it. Use ${loads.join(", or ")}`;
+  }
+  if (named.includes(lockFigures.rate) && rate !== "max" && sweep?.of !== "rate")
+    return isWithinLimit(assertion, rate.perMinute) ? undefined : `only ${formatRate(rate)} are offered. Raise --rate`;
+  const obstacles = figures.map((figure) => {
+    const checks = [...PHASES[figure.phase], ...(figure.needs ?? []).map((condition) => CONDITIONS[condition])];
+    return checks.map((check) => check(run)).find(Boolean) || findTooFewSamples(assertion, figure, run);
+  });
+  return obstacles.includes(false) ? undefined : obstacles[0] || undefined;
+}
 
 /** @throws UsageError that names the first limit that cannot be judged */
 export function refuseUnmeasuredAssertions(run: PlannedRun): void {
-  for (const assertion of run.values.assert)
-    for (const rule of RULES) {
-      const problem = rule(assertion, run);
-      if (problem) throw invalidOptionsError(`--assert '${assertion.text}' cannot be judged: ${problem}.`);
-    }
+  for (const assertion of run.values.assert) {
+    const problem = findObstacle(assertion, run);
+    if (problem) throw invalidOptionsError(`--assert '${assertion.text}' cannot be judged: ${problem}.`);
+  }
 }

@@ -8,7 +8,8 @@ import { UsageError } from "../../core/errors.ts";
 import { keepHeapSmall } from "../../core/garbage.ts";
 import type { RedisNodeAddress } from "../../core/redis-url.ts";
 import { JOURNALS_FOLDER, storeHistory } from "../../history/journal.ts";
-import type { Assertion } from "../../lock/assertions/assertion.ts";
+import type { LockAssertion } from "../../lock/assertions/assertion.ts";
+import { isOnRoundTimings } from "../../lock/assertions/assertion.ts";
 import { type BenchmarkName, type BenchmarkResults, runBenchmarks } from "../../lock/benchmark/run-benchmarks.ts";
 import type { RemoteHosts } from "../../lock/remote/hosts.ts";
 import { generateJoinToken } from "../../lock/remote/wire.ts";
@@ -37,7 +38,7 @@ export interface RealRunRequest {
   /** The latency and throughput benchmarks to run after the fault tests. */
   benchmarks?: readonly BenchmarkName[];
   /** The limits of `--assert`. */
-  assertions?: readonly Assertion[];
+  assertions?: readonly LockAssertion[];
   /** The locks whose costs, leaks or waiters are measured in virtual time. */
   simulatedLocks?: readonly SimulatedLock[];
   /**
@@ -91,7 +92,9 @@ export async function runRoundsAndBenchmarks(request: RealRunRequest, options: P
     hosts: await remoteHosts(request, io),
     startedAtMonotonicNs: String(process.hrtime.bigint()),
   };
-  const isConcurrent = benchmarks.length > 0 && canRunRoundsConcurrently(plan);
+  // A limit covers the calls of the rounds, which the trials and the search would delay.
+  const areRoundsTimed = benchmarks.length === 0 || request.assertions?.some(isOnRoundTimings);
+  const isConcurrent = !areRoundsTimed && canRunRoundsConcurrently(plan);
   const played: PlayedPhases = { hadServers: false, repeats: [] };
   let resources: RunResources | undefined;
   const over = new AbortController();

@@ -16,7 +16,7 @@ import { type FaultPlan, type PlanContext, resolveEntries } from "../../faults/p
 import { type FaultEntry, parseEntries } from "../../faults/plan-language/parse.ts";
 import { faultNamed, faultRegistry } from "../../faults/registry.ts";
 import { refuseIfUnable } from "../../faults/toxiproxy-api/toxiproxy-network.ts";
-import { countNeededSamples } from "../../lock/assertions/assertion.ts";
+import { countSamplesForLimits, isMeasuredIn } from "../../lock/assertions/assertion.ts";
 import { readCallOption } from "../../lock/call/call.ts";
 import {
   countLongRunParts,
@@ -126,7 +126,8 @@ export async function makeLockRequest(given: LockOptions, context: CommandReques
   }
   refuseUnmeasuredAssertions({ values, plan, tests, locks });
   const benchmarks = BENCHMARKS.filter((name) => includesTest(tests, name));
-  const countsCosts = benchmarks.length > 0 || values.assert.some(({ metric }) => metric.phase === "virtual time");
+  const countsCosts =
+    benchmarks.length > 0 || values.assert.some((assertion) => isMeasuredIn(assertion, "virtual time"));
   return {
     ...request,
     plan,
@@ -327,7 +328,7 @@ function planSweep(
   const { of, values: swept } = values.sweep!;
   const value = swept?.[0] ?? (load.kind === "open" ? load.perMinute / 60 : 0);
   const askedMs = of === "rate" && values.virtual && !isSetByUser(origins.duration) ? undefined : roundMs;
-  const minJobsPerRound = Math.ceil(Math.max(0, ...values.assert.map(countNeededSamples)) / values.rounds);
+  const minJobsPerRound = Math.ceil(countSamplesForLimits(values.assert, "rounds") / values.rounds);
   const experiments = new Map<number, LockExperiment>();
   for (const one of swept ?? [value]) experiments.set(one, experimentFor(optionsForSweepStep(values, one)));
   // The baseline without the "already done?" check adds nothing to a sweep. A search for a TTL needs a baseline only to

@@ -1,4 +1,5 @@
-import { judgeAssertions, withAssertionResults } from "../../lock/assertions/judge.ts";
+import { judgeAssertions } from "../../lock/assertions/judge.ts";
+import { withAssertionResults } from "../../results/figures/judged-assertion.ts";
 import type { LockResult } from "../../results/lock-schema.ts";
 import type { CommandIo } from "../io.ts";
 import { type RecordedRun, type Run, recordRun } from "../run.ts";

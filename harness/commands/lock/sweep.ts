@@ -4,8 +4,8 @@ import { formatSweepStep } from "../../../reports/summary/sweep.ts";
 import type { LockPlan } from "../../contracts/lock-plan.ts";
 import { withStorageErrors } from "../../core/storage-error.ts";
 import { HISTORY_FILE } from "../../history/journal.ts";
-import type { Assertion } from "../../lock/assertions/assertion.ts";
-import { measureUntilSettled, withAssertionResults } from "../../lock/assertions/judge.ts";
+import type { LockAssertion } from "../../lock/assertions/assertion.ts";
+import { measureUntilSettled } from "../../lock/assertions/judge.ts";
 import { judgeSweep, judgeSweepStep } from "../../lock/assertions/of-sweep.ts";
 import { MAIN_BASELINE } from "../../lock/plan/plain-handler.ts";
 import { decideRunStatus } from "../../lock/result/status.ts";
@@ -14,6 +14,7 @@ import { mergeRoundMetrics } from "../../results/add-figures.ts";
 import { assembleSweep, mergeSweepPoints } from "../../results/assemble-sweep.ts";
 import { hasGrowingBacklog } from "../../results/backlog.ts";
 import { mergeFindingLists } from "../../results/causes.ts";
+import { withAssertionResults } from "../../results/figures/judged-assertion.ts";
 import {
   type ChosenTtl,
   isSweptUnderFaults,
@@ -37,7 +38,7 @@ export interface SweepRunContext {
   run: Run<"lock">;
   io: CommandIo;
   virtual: boolean;
-  assertions: readonly Assertion[];
+  assertions: readonly LockAssertion[];
   /** Runs the plan of one sweep step, checks its history, and returns its result. */
   recordPart(plan: LockPlan, folder: RunFolder, io: CommandIo): Promise<LockResult>;
   /** Builds the placeholder result that is stored until the sweep's first run has finished. */

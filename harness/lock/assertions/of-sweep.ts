@@ -1,20 +1,25 @@
 // Judges the limits of a sweep. A sweep of the rate looks for the highest rate that keeps them, which is the lock's
 // capacity. Any other sweep must keep them at every step.
-import { collectLockMeasurements, lockMetrics } from "../../results/lock-metrics.ts";
-import type { AssertionResult, LockResult, ParameterSweep, SweepPoint } from "../../results/lock-schema.ts";
-import { groupSweepPointsByLock } from "../../results/sweep.ts";
-import { type Assertion, isWithinLimit } from "./assertion.ts";
-import { describeReading, judgeAssertion } from "./judge.ts";
 
-/** In a sweep of the rate, a limit on `rate` is one on the capacity, and not on each step. */
-const isOfCapacity = ({ metric }: Assertion, of: ParameterSweep["of"]): boolean =>
-  of === "rate" && metric === lockMetrics.rate;
+import type { AssertionResult } from "../../results/assertion-schema.ts";
+import { isWithinLimit } from "../../results/figures/assertion.ts";
+import { findDecidingRow, judgeReading } from "../../results/figures/judged-assertion.ts";
+import { lockFigures } from "../../results/figures/lock.ts";
+import { collectLockMeasurements } from "../../results/figures/lock-figure.ts";
+import type { LockResult, ParameterSweep, SweepPoint } from "../../results/lock-schema.ts";
+import { groupSweepPointsByLock } from "../../results/sweep.ts";
+import type { LockAssertion } from "./assertion.ts";
+import { judgeAssertion } from "./judge.ts";
+
+/** In a sweep of the rate, a limit on `rate` or `knee` is one on the capacity, and not on each step. */
+const isOfCapacity = ({ figure }: LockAssertion, of: ParameterSweep["of"]): boolean =>
+  of === "rate" && (figure === lockFigures.rate.name || figure === lockFigures.knee.name);
 
 /** Adds the judged limits to each lock's point of one step. @param part the result of one of the step's runs */
 export function judgeSweepStep(
   points: readonly SweepPoint[],
   part: LockResult,
-  { of, assertions }: { of: ParameterSweep["of"]; assertions: readonly Assertion[] },
+  { of, assertions }: { of: ParameterSweep["of"]; assertions: readonly LockAssertion[] },
 ): SweepPoint[] {
   const ofStep = assertions.filter((assertion) => !isOfCapacity(assertion, of));
   const arms = points.map((point) => ({ ...point, seriesStepMs: 0, series: [] }));
@@ -26,12 +31,10 @@ export function judgeSweepStep(
   });
 }
 
-const WORST_FIRST = ["violated", "not tested", "held"] as const;
-
 /** One result for each lock and limit of a whole sweep. @param nameStep names a step, such as `4 workers` */
 export function judgeSweep(
   sweep: ParameterSweep,
-  assertions: readonly Assertion[],
+  assertions: readonly LockAssertion[],
   nameStep: (value: number) => string,
 ): AssertionResult[] {
   const locks = groupSweepPointsByLock(sweep.points.filter(({ role }) => role === "lock"));
@@ -47,25 +50,26 @@ export function judgeSweep(
           .filter(({ text }) => text === assertion.text)
           .map((row) => ({ ...row, message: `At ${nameStep(value)}: ${row.message}` })),
       );
-      return WORST_FIRST.flatMap((state) => rows.filter((row) => row.state === state)).slice(0, 1);
+      return findDecidingRow(rows) ?? [];
     });
   });
 }
 
-function judgeCapacity(assertion: Assertion, arm: string, { points, knees = [] }: ParameterSweep): AssertionResult {
+function judgeCapacity(assertion: LockAssertion, arm: string, { points, knees = [] }: ParameterSweep): AssertionResult {
   const { heldPerSecond, failedPerSecond } = knees.find((knee) => knee.arm === arm)!;
-  const value = 60 * (heldPerSecond ?? 0);
-  if (isWithinLimit(assertion, value)) return describeReading(assertion, arm, { value });
+  const inUnit = (perSecond: number): number => (assertion.unit === "jobs/min" ? 60 : 1) * perSecond;
+  const value = inUnit(heldPerSecond ?? 0);
+  if (isWithinLimit(assertion, value)) return judgeReading(assertion, arm, { value });
   const failed = points.find((point) => point.name === arm && point.value === failedPerSecond);
   const withoutLock = knees.find((knee) => points.some(({ name, role }) => name === knee.arm && role === "control"));
   const isLockAtFault =
     failed?.assertions?.some(({ state }) => state === "violated") ||
     (failed?.assertions?.every(({ state }) => state === "held") !== false &&
-      isWithinLimit(assertion, 60 * (withoutLock?.heldPerSecond ?? 0)));
-  if (failed && isLockAtFault && !isWithinLimit(assertion, 60 * failed.value))
-    return describeReading(assertion, arm, { value });
+      isWithinLimit(assertion, inUnit(withoutLock?.heldPerSecond ?? 0)));
+  if (failed && isLockAtFault && !isWithinLimit(assertion, inUnit(failed.value)))
+    return judgeReading(assertion, arm, { value });
   const doubt = isLockAtFault
     ? "The limit lies between the rates that were tried. Name the rates, as in --sweep rate=900/s,1000/s."
     : "The machine or the workers ended the sweep, so the lock may reach more. Use a faster or quieter machine.";
-  return describeReading(assertion, arm, { value, doubt });
+  return judgeReading(assertion, arm, { value, doubt });
 }

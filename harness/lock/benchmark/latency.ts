@@ -2,8 +2,9 @@ import type { PlannedFault } from "../../contracts/fault.ts";
 import { driveFaults } from "../../faults/driver.ts";
 import type { SystemUnderTest } from "../../faults/fault.ts";
 import type { Latency, LatencyBenchmark } from "../../results/lock-schema.ts";
-import { summariseLatencies } from "../../statistics/histogram.ts";
+import { mergeLatencies, summariseLatencies } from "../../statistics/histogram.ts";
 import { sorted } from "../../statistics/quantiles.ts";
+import { sumFields } from "../../statistics/sums.ts";
 import { summariseCpu } from "./cpu-time.ts";
 import { findUnrecoveredFailure } from "./failures.ts";
 import type { BenchmarkPhase } from "./phase.ts";
@@ -38,8 +39,9 @@ const WARM_UP_MS = 1_000;
  */
 const SETTLE_MS = 2_000;
 const BLOCK_MS = 1_250;
-const MAX_MEASURE_MS = 12_500;
-/** The minimum sample count for a p99. The measurement ends once it has this many samples outside machine stalls. */
+/** How long the measurement may take for each sample that it needs. */
+export const MAX_MS_PER_SAMPLE = 12.5;
+/** The minimum sample count for a p99. The measurement ends once it has enough samples outside machine stalls. */
 const P99_SAMPLES = 1_000;
 /**
  * For a lock too slow to reach `P99_SAMPLES`, samples taken during machine stalls are dropped only if this fraction of
@@ -49,6 +51,8 @@ const MOSTLY_UNDISTURBED = 0.75;
 const SLICES = 8;
 /** How long requests are sent before the Redis pause, and again after it. */
 const AROUND_PAUSE_MS = 250;
+/** The pause is repeated until a limit has its samples. The default pause gives a p99.9 after 14. */
+const MAX_PAUSES = 40;
 
 type MeasuredLatency = Omit<LatencyBenchmark, "arm">;
 
@@ -57,6 +61,8 @@ export interface LatencyBenchmarkConditions extends Pick<LockCallSchedule, "serv
   faults: readonly PlannedFault[];
   roundMs: number;
   workerCount: number;
+  /** How many samples the user's limits need of each phase. */
+  neededSamples: Record<"latency" | "pause", number>;
   /**
    * True if the user supplied the Redis servers. They are never put under full load, and a partition replaces the Redis
    * pause.
@@ -78,9 +84,10 @@ interface Block {
 /** Measures acquire and release under the run's network jitter, and then acquire across one Redis pause. */
 export async function measureLatency(
   phase: BenchmarkPhase,
-  { faults, roundMs, workerCount, isExternal, serverPids, timePings }: LatencyBenchmarkConditions,
+  conditions: LatencyBenchmarkConditions,
   system: SystemUnderTest,
 ): Promise<MeasuredLatency> {
+  const { faults, roundMs, workerCount, neededSamples, isExternal, serverPids, timePings } = conditions;
   const { workers, scale, nowNs, nextStartNs, signal } = phase;
 
   async function send(forMs: number, perSecond: number, catchUpMs = 0): Promise<TimedLockCycle[]> {
@@ -109,7 +116,9 @@ export async function measureLatency(
     );
     const { cycles: settling } = await sendWithPings(SETTLE_MS * scale, CALLS_PER_SECOND);
     const perSecond = chooseCallsPerSecond([warmUp, settling]);
-    const { all, summary } = await collectSamples(phase, () => sendWithPings(BLOCK_MS, perSecond));
+    const { all, summary } = await collectSamples(phase, Math.max(P99_SAMPLES, neededSamples.latency), () =>
+      sendWithPings(BLOCK_MS, perSecond),
+    );
     const lastingFailure = await findUnrecoveredFailure(
       [...warmUp, ...settling, ...all],
       () => send(BLOCK_MS, workerCount),
@@ -124,18 +133,27 @@ export async function measureLatency(
     const { perSecond, stalledCalls } = measured;
     const phaseMs = pause.forMs + 2 * AROUND_PAUSE_MS;
     const withPause: PlannedFault[] = [...jitter, { ...pause, trigger: { kind: "at", atMs: AROUND_PAUSE_MS } }];
-    const [cycles, stalls] = await underFaults({ faults: withPause, system, signal }, () =>
-      recordStallsDuring(nowNs, () => send(phaseMs, perSecond, phaseMs)),
-    );
-    const calls = summariseLatencyFromDueTime(cycles, Math.floor((phaseMs * perSecond) / 1_000));
-    const notGranted = cycles.filter(({ acquireNs }) => acquireNs === undefined);
+    const requestsPerPause = Math.max(1, Math.floor((phaseMs * perSecond) / 1_000));
+    const pauses: (ReturnType<typeof summariseLatencyFromDueTime> & Record<"stalledErrors" | "stalledOpen", number>)[] =
+      [];
+    do {
+      const [cycles, stalls] = await underFaults({ faults: withPause, system, signal }, () =>
+        recordStallsDuring(nowNs, () => send(phaseMs, perSecond, phaseMs)),
+      );
+      const calls = summariseLatencyFromDueTime(cycles, requestsPerPause, phaseMs);
+      const notGranted = cycles.filter(({ acquireNs }) => acquireNs === undefined);
+      pauses.push({
+        ...calls,
+        stalledErrors: countLockCyclesHitByStalls(notGranted, stalls),
+        stalledOpen: Math.min(calls.unfinished, countRequestsDueInStalls(stalls, perSecond)),
+      });
+    } while (pauses.length * requestsPerPause < neededSamples.pause && pauses.length < MAX_PAUSES);
+    const acquire = mergeLatencies(pauses.map((one) => one.acquire));
+    const { stalledErrors, stalledOpen } = sumFields(pauses, "stalledErrors", "stalledOpen");
+    const failed = sumFields(pauses, "errors", "unfinished");
     return {
-      underPause: { pauseMs: pause.forMs, phaseMs, ...calls },
-      stalledCalls: stalledCalls && {
-        ...stalledCalls,
-        errors: countLockCyclesHitByStalls(notGranted, stalls),
-        unfinished: Math.min(calls.unfinished, countRequestsDueInStalls(stalls, perSecond)),
-      },
+      underPause: { pauseMs: pause.forMs, phaseMs, acquire, requests: acquire.count, ...failed },
+      stalledCalls: stalledCalls && { ...stalledCalls, errors: stalledErrors, unfinished: stalledOpen },
     };
   }
 
@@ -183,6 +201,7 @@ async function underFaults<Measured>(
 
 async function collectSamples(
   { nowNs }: BenchmarkPhase,
+  needed: number,
   sendBlock: () => Promise<Block>,
 ): Promise<{ all: TimedLockCycle[]; summary: MeasuredLatency }> {
   const all: TimedLockCycle[] = [];
@@ -199,10 +218,14 @@ async function collectSamples(
     pings.push(...block.pings);
     stalledCalls.failures += countLockCyclesHitByStalls(failed, stalls);
     measuredMs += BLOCK_MS;
-  } while (needsMoreSamples(undisturbed.length, measuredMs));
+  } while (needsMoreSamples(undisturbed.length, measuredMs, needed));
   return {
     all,
-    summary: { ...summariseLockLatencies(all, measuredMs, undisturbed), stalledCalls, cpu: summariseCpu(all, pings) },
+    summary: {
+      ...summariseLockLatencies(all, measuredMs, undisturbed, needed),
+      stalledCalls,
+      cpu: summariseCpu(all, pings),
+    },
   };
 }
 
@@ -221,10 +244,11 @@ const attachPings = ({ cycles, pings }: Block): TimedLockCycle[] =>
  * Whether the latency benchmark should continue. On a machine that is too busy for a p99 of undisturbed calls, it ends
  * early.
  */
-export function needsMoreSamples(undisturbedCount: number, measuredMs: number): boolean {
-  if (undisturbedCount >= P99_SAMPLES || measuredMs >= MAX_MEASURE_MS) return false;
-  const isTooEarlyToTell = measuredMs < (1_000 * P99_SAMPLES) / CALLS_PER_SECOND;
-  return isTooEarlyToTell || (undisturbedCount * MAX_MEASURE_MS) / measuredMs >= P99_SAMPLES;
+export function needsMoreSamples(undisturbedCount: number, measuredMs: number, needed = P99_SAMPLES): boolean {
+  const maxMs = MAX_MS_PER_SAMPLE * needed;
+  if (undisturbedCount >= needed || measuredMs >= maxMs) return false;
+  const isTooEarlyToTell = measuredMs < (1_000 * needed) / CALLS_PER_SECOND;
+  return isTooEarlyToTell || (undisturbedCount * maxMs) / measuredMs >= needed;
 }
 
 /** Selects the latency faults that span the whole round, and removes their time limit. */
@@ -243,34 +267,37 @@ export function summariseLockLatencies(
   cycles: readonly TimedLockCycle[],
   phaseMs: number,
   undisturbed = cycles,
+  needed = P99_SAMPLES,
 ): MeasuredLatency {
-  const isFiltered =
-    undisturbed.length >= (cycles.length >= P99_SAMPLES ? P99_SAMPLES : MOSTLY_UNDISTURBED * cycles.length);
-  const kept = isFiltered ? undisturbed : cycles;
-  const unfiltered = summariseLatencies(cycles.flatMap(({ acquireNs }) => acquireNs ?? []));
+  const grants = cycles.filter(({ acquireNs }) => acquireNs !== undefined).length;
+  // A lock that never granted a key has no latency.
+  const timed = grants === 0 ? [] : cycles;
+  const isFiltered = undisturbed.length >= (cycles.length >= needed ? needed : MOSTLY_UNDISTURBED * cycles.length);
+  const kept = isFiltered && grants > 0 ? undisturbed : timed;
+  const unfiltered = summariseCalls(timed);
   const failures = cycles.flatMap(({ failure }) => failure ?? []);
   const edge = (slice: number): number => Math.round((slice * kept.length) / SLICES);
   return {
     ...summariseCalls(kept),
     perSecond: (cycles.length * 1_000) / phaseMs,
-    notGranted: cycles.length - unfiltered.count,
+    notGranted: cycles.length - grants,
     failures: { count: failures.length, cycles: cycles.length, first: failures[0] },
     slices: Array.from({ length: SLICES }, (_, slice) => summariseCalls(kept.slice(edge(slice), edge(slice + 1)))),
     stalls: {
       disturbedShare: 1 - undisturbed.length / Math.max(1, cycles.length),
       isFiltered,
-      unfiltered,
-      unfilteredRelease: summariseLatencies(cycles.flatMap(({ releaseNs }) => releaseNs ?? [])),
+      unfiltered: unfiltered.acquire,
+      unfilteredRelease: unfiltered.release,
     },
   };
 }
 
 function summariseCalls(cycles: readonly TimedLockCycle[]): LatencyBenchmark["slices"][number] {
-  const of = (field: Exclude<keyof TimedLockCycle, "failure">): Latency =>
-    summariseLatencies(cycles.flatMap((cycle) => cycle[field] ?? []));
+  const of = (...fields: Exclude<keyof TimedLockCycle, "failure">[]): Latency =>
+    summariseLatencies(fields.flatMap((field) => cycles.flatMap((cycle) => cycle[field] ?? [])));
   return {
-    acquire: of("acquireNs"),
-    release: of("releaseNs"),
+    acquire: of("acquireNs", "failedAcquireNs"),
+    release: of("releaseNs", "failedReleaseNs"),
     reference: { besideAcquire: of("pingAfterAcquireNs"), besideRelease: of("pingAfterReleaseNs") },
   };
 }
@@ -278,16 +305,22 @@ function summariseCalls(cycles: readonly TimedLockCycle[]): LatencyBenchmark["sl
 /**
  * Measures acquire latency from each request's scheduled time, to avoid coordinated omission.
  * @param requests how many requests were scheduled, including those that were never sent
+ * @param catchUpMs how long overdue requests were still sent. One that never was has waited at least that long
  */
 export function summariseLatencyFromDueTime(
   cycles: readonly TimedLockCycle[],
   requests: number,
+  catchUpMs: number,
 ): { acquire: Latency; errors: number; unfinished: number } {
   const returned = cycles.filter(({ returnedNs }) => returnedNs !== undefined);
-  const granted = returned.filter(({ acquireNs }) => acquireNs !== undefined);
+  const sentNs = cycles.map(
+    ({ dueNs, calledNs = dueNs, returnedNs, failedAcquireNs = 0 }) =>
+      (returnedNs ?? calledNs + failedAcquireNs) - dueNs,
+  );
+  const unsentNs = Array.from({ length: requests - cycles.length }, () => catchUpMs * 1e6);
   return {
-    acquire: summariseLatencies(granted.map(({ dueNs, returnedNs = dueNs }) => returnedNs - dueNs)),
-    errors: returned.length - granted.length,
+    acquire: summariseLatencies([...sentNs, ...unsentNs]),
+    errors: returned.filter(({ acquireNs }) => acquireNs === undefined).length,
     unfinished: Math.max(requests, cycles.length) - returned.length,
   };
 }

@@ -7,11 +7,14 @@ import { isBuiltInWorkload } from "../../core/folders.ts";
 import { awaitWithTimeout, unlessAborted } from "../../core/waiting.ts";
 import { nullJournal } from "../../history/journal.ts";
 import { keyPrefixOf } from "../../redis/leftover-keys.ts";
-import type { LockMeasurements, MeasurementPhase } from "../../results/lock-metrics.ts";
-import type { AssertionResult, BenchmarkCrash, LatencyBenchmark, PeakThroughput } from "../../results/lock-schema.ts";
+import { mergeRoundMetrics } from "../../results/add-figures.ts";
+import type { AssertionResult } from "../../results/assertion-schema.ts";
+import type { MeasurementPhase } from "../../results/figures/lock-figure.ts";
+import type { BenchmarkCrash, LatencyBenchmark, PeakThroughput } from "../../results/lock-schema.ts";
 import { mean } from "../../statistics/quantiles.ts";
 import { type Warning, warning } from "../../verdict/warnings.ts";
-import type { Assertion } from "../assertions/assertion.ts";
+import type { LockAssertion } from "../assertions/assertion.ts";
+import { countSamplesForLimits, isMeasuredIn } from "../assertions/assertion.ts";
 import { judgeAssertion, measureUntilSettled } from "../assertions/judge.ts";
 import { detectLockLanguage } from "../bridge/languages.ts";
 import { hasFixedLockKey } from "../call/call.ts";
@@ -26,7 +29,7 @@ import { type RoundWorkers, startWorkerProcess } from "../run/worker-process.ts"
 import { readKeyspace, startKeyspaceAudit } from "./audit.ts";
 import { BEST_CASE_LIMIT_MS } from "./best-case.ts";
 import { watchWorkerCrashes } from "./crashes.ts";
-import { measureLatency } from "./latency.ts";
+import { MAX_MS_PER_SAMPLE, measureLatency } from "./latency.ts";
 import { LONG_USE_LIMIT_MS } from "./long-use.ts";
 import { type BenchmarkPhase, benchmarkDurationFactor } from "./phase.ts";
 import { measureThroughput } from "./throughput.ts";
@@ -45,7 +48,7 @@ interface BenchmarkOptions extends WorkerSetup {
   plan: LockPlan;
   signal: AbortSignal;
   /** The limits of `--assert`. A benchmark that does not keep its limits is repeated. */
-  assertions?: readonly Assertion[] | undefined;
+  assertions?: readonly LockAssertion[] | undefined;
   onStart(name: BenchmarkName, arm: string): void;
 }
 
@@ -107,10 +110,10 @@ function judgeLimits(
   const [latency, fullLoad] = [results.latency.find(isOwn), results.fullLoad.find(isOwn)];
   // A benchmark that could not finish has given its warning, and would fail again.
   if (phases.includes("saturation") ? !fullLoad : !latency) return [];
-  // The figures of these phases read nothing but the benchmarks.
-  const measured = { latency, fullLoad } as LockMeasurements;
+  // Without rounds, only the benchmarks' entries of a figure are judged.
+  const measured = { arm: mergeRoundMetrics([]), lock: undefined, latency, fullLoad };
   return assertions
-    .filter(({ metric }) => phases.includes(metric.phase))
+    .filter((assertion) => phases.some((phase) => isMeasuredIn(assertion, phase)))
     .map((assertion) => judgeAssertion(assertion, arm, measured));
 }
 
@@ -243,6 +246,7 @@ async function latencyOf(
   { timePings }: RoundWorkers,
   options: BenchmarkOptions,
 ): Promise<LatencyBenchmark> {
+  const { assertions = [] } = options;
   const { topology, network } = options.servers;
   const system = { workers: workers.targets, nodes: topology.nodes, topology, network };
   const pids = topology.nodes.flatMap(({ server }) => server?.pid ?? []);
@@ -252,6 +256,10 @@ async function latencyOf(
     faults: round.faults,
     roundMs: plan.roundMs,
     workerCount: plan.workers,
+    neededSamples: {
+      latency: countSamplesForLimits(assertions, "latency"),
+      pause: countSamplesForLimits(assertions, "pause"),
+    },
     isExternal: plan.topology === "external",
   };
   return { arm: arm.name, ...(await runPhase(workers, options, (phase) => measureLatency(phase, conditions, system))) };
@@ -276,7 +284,7 @@ async function throughputOf(
  */
 async function runPhase<Measured>(
   workers: RoundWorkers,
-  { plan, servers, startedAtMonotonicNs, signal }: BenchmarkOptions,
+  { plan, servers, assertions = [], startedAtMonotonicNs, signal }: BenchmarkOptions,
   measure: (phase: BenchmarkPhase) => Promise<Measured>,
 ): Promise<Measured> {
   const nowNs = (): number => Number(process.hrtime.bigint() - BigInt(startedAtMonotonicNs));
@@ -295,7 +303,9 @@ async function runPhase<Measured>(
     return await measure({ workers, scale: benchmarkDurationFactor(plan), nowNs, nextStartNs, finishAudit, signal });
   }
 
-  return await awaitWorkers(workers, measureWithAudit(), TIMEOUT_MS + 2 * plan.roundMs, signal);
+  const samples = countSamplesForLimits(assertions, "latency") + countSamplesForLimits(assertions, "pause");
+  const timeoutMs = TIMEOUT_MS + 2 * plan.roundMs + samples * MAX_MS_PER_SAMPLE;
+  return await awaitWorkers(workers, measureWithAudit(), timeoutMs, signal);
 }
 
 function awaitWorkers<Measured>(

@@ -46,6 +46,10 @@ export interface TimedLockCycle {
   /** Absent unless the lock was granted. */
   acquireNs?: number;
   releaseNs?: number;
+  /** How long an acquire took that gave no lock, or had taken when the phase ended. */
+  failedAcquireNs?: number;
+  /** The same for a release that failed. */
+  failedReleaseNs?: number;
   /** The latencies of two plain Redis PINGs sent shortly after this acquire and release, as a baseline for them. */
   pingAfterAcquireNs?: number | undefined;
   pingAfterReleaseNs?: number | undefined;
@@ -96,7 +100,15 @@ export async function timeCalls(worker: BenchmarkCaller, schedule: LockCallSched
   while (!hasEnded && leftMs() > 0) hasEnded = await awaitWithTimeout(leftMs(), allEnded, () => false);
   cpu?.close();
   cpu = undefined;
-  return cycles;
+  return cycles.map((cycle) => withFailedCall(cycle, journal.now()));
+}
+
+function withFailedCall(cycle: TimedLockCycle, nowNs: number): TimedLockCycle {
+  const { failure, calledNs = nowNs, returnedNs = nowNs, endedNs = nowNs, acquireNs } = cycle;
+  if (failure === undefined) return cycle;
+  return acquireNs === undefined
+    ? { ...cycle, failedAcquireNs: returnedNs - calledNs }
+    : { ...cycle, failedReleaseNs: endedNs - returnedNs };
 }
 
 /**

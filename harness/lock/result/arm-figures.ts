@@ -56,7 +56,8 @@ function figuresOf(facts: RoundMeasurements, plan: LockPlan): ArmFigures {
     grant: summariseLatencies(facts.grantsNs),
     redisUsage: readRedisUsage(facts.index),
     ...callLatenciesOf(facts),
-    acquireInBursts: summariseLatencies(facts.acquiresInBursts),
+    acquireInBursts: summariseLatencies(facts.acquiresInBurstsNs),
+    coldCalls: facts.coldCalls,
     reference: referencesNs && {
       besideAcquire: summariseLatencies(referencesNs.acquire),
       besideRelease: summariseLatencies(referencesNs.release),
@@ -72,6 +73,7 @@ function figuresOf(facts: RoundMeasurements, plan: LockPlan): ArmFigures {
     hotKeys: facts.hotKeys,
     machine: readMachineUsage(facts.index),
     failover: facts.failover,
+    figures: { failedCalls: facts.freeKeyAcquires.filter(({ outcome }) => outcome !== "granted").length },
   };
 }
 
@@ -84,7 +86,7 @@ function callLatenciesOf(facts: RoundMeasurements): Pick<ArmFigures, "acquire" |
   }
   return {
     acquire: summariseLatencies(facts.acquires.map(({ tookNs }) => tookNs)),
-    acquireOutsideFaults: summariseLatencies(facts.acquiresOutsideFaults),
+    acquireOutsideFaults: summariseLatencies(facts.freeKeyAcquires.map(({ tookNs }) => tookNs)),
     release: summariseLatencies(facts.releasesNs),
   };
 }

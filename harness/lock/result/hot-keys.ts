@@ -21,26 +21,31 @@ export function measureHotKeys(round: LockRound, load: TimeSpan): HotKeyFigures 
   const mostHolds = Math.min(hotKeys.count * capabilities.holders, plan.workers * plan.concurrency);
   const possibleNs = mostHolds * (load.endNs - load.startNs);
   const byWorker = Map.groupBy(granted, ({ execution }) => execution.worker);
-  const waitsNs = executions.map((execution) => lengthWithin(findWait(round, execution), load));
+  const workers = Array.from({ length: plan.workers }, (_, index) => index + 1);
+  const loadMs = (load.endNs - load.startNs) / 1e6;
   return {
     meanHoldMs: mean(ended.map(({ startNs, endNs }) => (endNs - startNs) / 1e6)),
     shareOfCeiling: possibleNs > 0 ? sum(holds, (hold) => lengthWithin(hold, load)) / possibleNs : 0,
     handOver: summariseLatencies([...Map.groupBy(granted, ({ key }) => key).values()].flatMap(timeHandOvers)),
-    fairness: jainIndex(Array.from({ length: plan.workers }, (_, at) => byWorker.get(at + 1)?.length ?? 0)),
-    longestStarvationMs: waitsNs.reduce((longest, ns) => Math.max(longest, ns), 0) / 1e6,
+    fairness: jainIndex(workers.map((worker) => byWorker.get(worker)?.length ?? 0)),
+    longestStarvationMs: measureLockWaitsNs(round).reduce((longest, ns) => Math.max(longest, ns), 0) / 1e6,
+    starvingMs: Object.fromEntries(workers.filter((one) => !byWorker.has(one)).map((one) => [one, loadMs])),
     retries: sum(executions, ({ acquires }) => Math.max(0, acquires.length - 1)),
   };
 }
 
-/** The wait for each successful lock acquisition, from the first attempt and including all refused retries, in ns. */
-export const measureLockWaitsNs = ({ holds }: LockRound): number[] =>
-  holds.map(({ execution, startNs }) => startNs - firstCallNs(execution));
+/** Each wait for a lock, from the first attempt and including all refused retries, in ns. */
+export const measureLockWaitsNs = (round: LockRound): number[] =>
+  [...round.index.executions.values()]
+    .map((execution) => findWait(round, execution))
+    .map(({ startNs, endNs }) => endNs - startNs);
 
 const firstCallNs = ({ acquires, last }: JobExecution): number => (acquires[0]?.invoke ?? last).atNs;
 
-/** How long an execution waited for its lock. Without a grant, the wait lasts until the worker exits. */
+/** How long an execution waited for its lock. Without a grant, the wait lasts until its last call or its worker ends. */
 function findWait(round: LockRound, execution: JobExecution): TimeSpan {
-  const endNs = execution.acquires.find(isGranted)?.end.atNs ?? processOrRoundEndNs(round, execution);
+  const { acquires } = execution;
+  const endNs = (acquires.find(isGranted) ?? acquires.at(-1))?.end?.atNs ?? processOrRoundEndNs(round, execution);
   return { startNs: firstCallNs(execution), endNs };
 }
 

@@ -1,17 +1,13 @@
 import type { ArmRound } from "../../contracts/check.ts";
-import type { ReferenceDetail } from "../../contracts/history.ts";
 import type { LockPlan } from "../../contracts/lock-plan.ts";
 import {
   endOfRoundNs,
-  type FaultWindow,
-  faultAffectsWorker,
   faultWindows,
-  interruptionsDuring,
   loadStartNs,
   makesServerUnreachable,
   overlapsInterval,
 } from "../../history/fault-windows.ts";
-import { indexRoundEvents, type JobExecution, type RecordedCall, type RoundIndex } from "../../history/round-index.ts";
+import { indexRoundEvents, type JobExecution, type RoundIndex } from "../../history/round-index.ts";
 import type { Backlog, FailoverFigures, HotKeyFigures, JobCounts, LeaseFigures } from "../../results/lock-schema.ts";
 import { rateOverRounds } from "../../statistics/intervals.ts";
 import type { EnqueueTiming } from "../../statistics/starts.ts";
@@ -26,13 +22,14 @@ import { countDuplicatesByCause } from "./duplicate-causes.ts";
 import { measureFailovers } from "./failover.ts";
 import { measureHotKeys, measureLockWaitsNs } from "./hot-keys.ts";
 import { measureLeases } from "./leases.ts";
+import { isRefused, plannedNs, type RoundCalls, type TimedAcquire, timeLockCalls } from "./lock-calls.ts";
 import { countTalliedCycles, readTallies, type Tally } from "./tallies.ts";
 
 /**
  * The raw measurements of one round of a lock or baseline, from which metrics are computed. Times are ns since the
  * start of the run.
  */
-export interface RoundMeasurements {
+export interface RoundMeasurements extends RoundCalls {
   arm: string;
   round: number;
   index: RoundIndex;
@@ -48,21 +45,14 @@ export interface RoundMeasurements {
   backlog: Backlog;
   /** How often workers called release while the load lasted. With `--rate max`, each call ends a cycle. */
   cycles: number;
-  /** If there are any, `acquires` and `releasesNs` are only a sample. */
+  /** If there are any, the calls are only a sample. */
   tallies: readonly Tally[];
-  acquires: readonly TimedAcquire[];
-  acquiresOutsideFaults: readonly number[];
-  acquiresInBursts: readonly number[];
-  /** For each job that got the lock: the time from its first call of acquire to its first grant. */
-  grantsNs: readonly number[];
-  /** How long each call of release took that has returned. */
-  releasesNs: readonly number[];
   /**
-   * The latencies of the plain Redis PINGs sent after acquires and after releases, as a baseline for those calls.
-   * Undefined if the round sent none.
+   * For each job that asked for the lock: the time from its first call of acquire to its first grant, or to the end of
+   * its wait.
    */
-  referencesNs: Record<ReferenceDetail["beside"], readonly number[]> | undefined;
-  /** The times from the planned arrival of a job to its first acknowledgement. */
+  grantsNs: readonly number[];
+  /** The times from the planned arrival of a job to its first acknowledgement, or to the end of the round. */
   responsesNs: readonly number[];
   /** The times from a delivery to its acknowledgement. */
   servicesNs: readonly number[];
@@ -95,13 +85,12 @@ export function collectRoundMeasurements(armRound: ArmRound, plan: LockPlan): Ro
   const isDuringLoad = (atNs: number) => atNs >= during.startNs && atNs <= during.endNs;
   const acks = firstAcks(executions);
   const completedNs = [...effects].map(([job, [first]]) => acks.get(job) ?? first!.endNs);
-  const acquires = acquiresOf(executions);
-  const grants = firstGrants(acquires);
+  const calls = timeLockCalls(round);
+  const grants = firstGrants(calls.acquires);
   const drops = dropTimes(executions);
-  const begunNs = [...index.arrivals.keys()].flatMap((job) => grants.get(job)?.atNs ?? drops.get(job) ?? []);
+  const begunNs = [...index.arrivals.keys()].flatMap((job) => grants.get(job) ?? drops.get(job) ?? []);
   const releases = executions.flatMap((execution) => execution.releases);
   const hotKeys = measureHotKeys(round, during);
-  const metPause = pauseDetector(index, acquires);
   const tallies = readTallies(index);
   const journaledCycles = releases.filter(({ invoke }) => invoke && isDuringLoad(invoke.atNs)).length;
   return {
@@ -117,15 +106,9 @@ export function collectRoundMeasurements(armRound: ArmRound, plan: LockPlan): Ro
     backlog: measureBacklog(plannedArrivalsNs(index), begunNs, during),
     cycles: tallies.length > 0 ? countTalliedCycles(tallies, during) : journaledCycles,
     tallies,
-    acquires,
-    acquiresOutsideFaults: acquires.filter((call) => !metPause(call)).map(({ tookNs }) => tookNs),
-    acquiresInBursts: acquires.filter(metPause).map(({ tookNs }) => tookNs),
-    grantsNs: hotKeys ? measureLockWaitsNs(round) : [...grants.values()].map(({ waitedNs }) => waitedNs),
-    releasesNs: releases.flatMap(({ invoke, end }) =>
-      invoke && end ? Number(end.detail?.tookNs ?? end.atNs - invoke.atNs) : [],
-    ),
-    referencesNs: readReferences(index, metPause),
-    responsesNs: responses(index, acks),
+    ...calls,
+    grantsNs: hotKeys ? measureLockWaitsNs(round) : measureJobWaitsNs(index, calls.acquires, grants, acks),
+    responsesNs: measureResponsesNs(index, acks),
     servicesNs: executions.flatMap(serviceOf),
     starts: startsOf(index, executions, load.startNs),
     holdsMs: holdTimesMs(index),
@@ -186,103 +169,32 @@ export function measureLoad(armRound: ArmRound, plan: LockPlan): { startNs: numb
   return { startNs, lengthNs: end ? end.atNs - startNs : cutShort };
 }
 
-function isRefused({ end }: RecordedCall): boolean {
-  return end?.phase === "fail" && end.outcome === "refused";
-}
-
-interface TimedCall {
-  /** When the call returned. */
-  atNs: number;
-  tookNs: number;
-  worker: number;
-}
-
-interface TimedAcquire extends TimedCall {
-  job: string | undefined;
-  outcome: "granted" | "refused" | "failed";
-}
-
-function acquiresOf(executions: readonly JobExecution[]): TimedAcquire[] {
-  const acquires: TimedAcquire[] = [];
-  for (const { worker, job, acquires: operations } of executions) {
-    for (const operation of operations) {
-      const { invoke, end } = operation;
-      const reportedNs = end?.detail?.tookNs;
-      const tookNs = typeof reportedNs === "number" ? reportedNs : invoke && end && end.atNs - invoke.atNs;
-      const outcome = end?.phase === "ok" ? "granted" : isRefused(operation) ? "refused" : "failed";
-      if (end && tookNs !== undefined) acquires.push({ atNs: end.atNs, tookNs, worker, job, outcome });
-    }
-  }
-  return acquires;
-}
-
-/** For each job that got the lock: when it first did, and how long that was after its first call, on any worker. */
-function firstGrants(acquires: readonly TimedAcquire[]): Map<string, { atNs: number; waitedNs: number }> {
-  const grants = new Map<string, { atNs: number; waitedNs: number }>();
-  for (const [job, calls] of Map.groupBy(acquires, ({ job }) => job)) {
-    const grantedNs = calls.filter(({ outcome }) => outcome === "granted").map(({ atNs }) => atNs);
-    if (job === undefined || grantedNs.length === 0) continue;
-    const atNs = Math.min(...grantedNs);
-    grants.set(job, { atNs, waitedNs: atNs - Math.min(...calls.map((call) => call.atNs - call.tookNs)) });
-  }
+/** When each job first got its lock, on any worker. */
+function firstGrants(acquires: readonly TimedAcquire[]): Map<string, number> {
+  const grants = new Map<string, number>();
+  for (const { job, outcome, atNs } of acquires)
+    if (job !== undefined && outcome === "granted") grants.set(job, Math.min(atNs, grants.get(job) ?? atNs));
   return grants;
+}
+
+/** A job without a grant waits until it is acknowledged, as when it is dropped, or else until the round ends. */
+function measureJobWaitsNs(
+  index: RoundIndex,
+  acquires: readonly TimedAcquire[],
+  grants: ReadonlyMap<string, number>,
+  acks: ReadonlyMap<string, number>,
+): number[] {
+  return [...Map.groupBy(acquires, ({ job }) => job)].flatMap(([job, calls]) => {
+    if (job === undefined) return [];
+    const firstCallNs = Math.min(...calls.map(({ atNs, tookNs }) => atNs - tookNs));
+    return (grants.get(job) ?? acks.get(job) ?? endOfRoundNs(index)) - firstCallNs;
+  });
 }
 
 /** When each job was dropped, as `--on-skip drop` says. */
 function dropTimes(executions: readonly JobExecution[]): Map<string | undefined, number> {
   const drops = executions.flatMap(({ skips }) => skips.filter(({ outcome }) => outcome === "dropped"));
   return new Map(drops.map(({ job, atNs }) => [job, atNs]));
-}
-
-/** Returns a predicate for whether a lock call overlapped a server or worker pause, or the burst of jobs after it. */
-function pauseDetector(index: RoundIndex, acquires: readonly TimedAcquire[]): (call: TimedCall) => boolean {
-  const during = interruptionsDuring(index);
-  const burstsNs = measureBursts(index, acquires);
-  const longestNs = Math.max(0, ...burstsNs.values());
-  return ({ atNs, tookNs, worker }) => {
-    const startNs = atNs - tookNs;
-    return during({ startNs: startNs - longestNs, endNs: atNs }).some(
-      (window) =>
-        faultAffectsWorker(window, worker) && overlapsInterval(window, startNs - (burstsNs.get(window) ?? 0), atNs),
-    );
-  };
-}
-
-/**
- * Collects the latencies of the plain PINGs that lock calls are compared with. They are filtered like those calls:
- * injected pauses are excluded for acquire, but not for release.
- */
-function readReferences(
-  { references }: RoundIndex,
-  metPause: (call: TimedCall) => boolean,
-): RoundMeasurements["referencesNs"] {
-  if (references.length === 0) return undefined;
-  const tookNs: Record<ReferenceDetail["beside"], number[]> = { acquire: [], release: [] };
-  for (const { atNs, worker, detail } of references) {
-    const call = { atNs, worker, tookNs: Number(detail?.tookNs) };
-    if (detail?.beside === "release") tookNs.release.push(call.tookNs);
-    else if (!metPause(call)) tookNs.acquire.push(call.tookNs);
-  }
-  return tookNs;
-}
-
-/**
- * Measures the burst after each pause: how long it took until all jobs that arrived during the pause had called
- * acquire.
- */
-function measureBursts(index: RoundIndex, acquires: readonly TimedAcquire[]): Map<FaultWindow, number> {
-  const during = interruptionsDuring(index);
-  const burstsNs = new Map<FaultWindow, number>();
-  for (const [job = "", [first]] of Map.groupBy(acquires, ({ job }) => job)) {
-    const arrivedNs = plannedNs(index.arrivals.get(job) ?? {});
-    if (!first || arrivedNs === undefined) continue;
-    // End the post-pause burst just after the last acquire was called, since a blocking acquire may return much later.
-    const calledNs = first.atNs - first.tookNs + 1;
-    for (const window of during({ startNs: arrivedNs, endNs: arrivedNs }))
-      if (faultAffectsWorker(window, first.worker) && overlapsInterval(window, arrivedNs, arrivedNs))
-        burstsNs.set(window, Math.max(burstsNs.get(window) ?? 0, calledNs - window.endNs));
-  }
-  return burstsNs;
 }
 
 function firstAcks(executions: readonly JobExecution[]): Map<string, number> {
@@ -304,22 +216,18 @@ function firstDeliveries(executions: readonly JobExecution[]): Map<string, numbe
   return first;
 }
 
-function plannedNs({ invoke, end }: RecordedCall): number | undefined {
-  const planned = (invoke ?? end)?.detail?.plannedAtNs;
-  return typeof planned === "number" ? planned : (invoke ?? end)?.atNs;
-}
-
 export function plannedArrivalsNs(index: RoundIndex): number[] {
   return [...index.arrivals.values()].flatMap((arrival) => plannedNs(arrival) ?? []);
 }
 
-function responses(index: RoundIndex, acks: ReadonlyMap<string, number>): number[] {
-  const took: number[] = [];
-  for (const [job, arrival] of index.arrivals) {
-    const [from, to] = [plannedNs(arrival), acks.get(job)];
-    if (from !== undefined && to !== undefined) took.push(to - from);
-  }
-  return took;
+/** A job that was done has no response time if its acknowledgement was never confirmed. */
+function measureResponsesNs(index: RoundIndex, acks: ReadonlyMap<string, number>): number[] {
+  const effects = effectsByJob(index);
+  return [...index.arrivals].flatMap(([job, arrival]) => {
+    const isWaiting = arrival.end?.phase === "ok" && !effects.has(job);
+    const [fromNs, toNs] = [plannedNs(arrival), acks.get(job) ?? (isWaiting ? endOfRoundNs(index) : undefined)];
+    return fromNs === undefined || toNs === undefined ? [] : toNs - fromNs;
+  });
 }
 
 function serviceOf({ deliver, acks }: JobExecution): number[] {

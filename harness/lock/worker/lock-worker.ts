@@ -203,9 +203,10 @@ export class LockWorker {
     }
     this.connected = connected;
     const { lock } = this.connected;
+    const isWarm = this.kept !== undefined || undefined;
     if (assignment.longRun) this.kept = assignment.longRun.keepsLock ? withLock(workloads, lock) : workloads;
     for (const handler of [{ journal, lock }, ...companions]) {
-      const detail = describeLockForChecks(handler.lock ?? lock);
+      const detail = { ...describeLockForChecks(handler.lock ?? lock), isWarm };
       handler.journal.record({ op: "worker", phase: "info", outcome: "ready", detail });
     }
     return inferKeyTemplates(lock) ?? null;

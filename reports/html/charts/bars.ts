@@ -1,6 +1,6 @@
 import { scaleLinear } from "d3-scale";
 import type { Benchmark } from "../../../harness/results/bench-schema.ts";
-import { lockMetrics } from "../../../harness/results/lock-metrics.ts";
+import { lockFigures } from "../../../harness/results/figures/lock.ts";
 import { formatNumber, formatValueWithUnit } from "../../format.ts";
 import { type DuplicateJobCounts, describeDuplicates, shareOfDuplicates } from "../../summary/lock-figures.ts";
 import { describeThroughputChange, formatJobsPerSecond, type Throughput } from "../../summary/throughput.ts";
@@ -15,7 +15,7 @@ interface DuplicateBar extends Pick<ChartBar, "label" | "series" | "isBaseline" 
 /** A bar chart of duplicate rates. Each range spans the lowest and highest round. */
 export function duplicateRateBarChart(all: readonly DuplicateBar[]): Markup {
   return horizontalBarChart({
-    title: lockMetrics.duplicates.label,
+    title: lockFigures.duplicates.label,
     note: all.some(({ range }) => range) ? "Line: from the lowest round to the highest." : undefined,
     bars: all.map(({ jobs, ...bar }) => ({ ...bar, value: shareOfDuplicates(jobs), text: describeDuplicates(jobs) })),
     leastEnd: 0.04,
@@ -86,7 +86,7 @@ export function throughputBars(
     return [{ ...bar(withLock), label, text, range }, ...baseline];
   });
   const note = bars.some(({ range }) => range) ? "The line is the 95% confidence interval (CI)." : undefined;
-  return horizontalBarChart({ title: lockMetrics.fullLoad.label, note, bars, leastEnd: 4, formatTick: formatNumber });
+  return horizontalBarChart({ title: lockFigures.fullLoad.label, note, bars, leastEnd: 4, formatTick: formatNumber });
 }
 
 /** A horizontal axis from zero, with grid lines. `at` gives the place of a value as a percentage of the width. */

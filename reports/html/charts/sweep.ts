@@ -3,13 +3,7 @@ import { line } from "d3-shape";
 import { hasGrowingBacklog } from "../../../harness/results/backlog.ts";
 import type { SweepPoint, SweptOption } from "../../../harness/results/lock-schema.ts";
 import { formatNumber } from "../../format.ts";
-import {
-  formatValue,
-  isMetricApplicable,
-  type LoadMetric,
-  loadMetricLabel,
-  spreadOverRounds,
-} from "../../summary/load-figures.ts";
+import { type FigureColumn, formatFigureValue, readColumn, spreadOverRounds } from "../../summary/figure-columns.ts";
 import { formatSweptTick, formatSweptValue, nameSweptOption } from "../../summary/sweep.ts";
 import { html, type Markup, validatedSvgPathData } from "../markup.ts";
 import type { SeriesName } from "../style.ts";
@@ -46,7 +40,7 @@ type Curve = Omit<SweepLine, "points"> & { marks: readonly Mark[] };
 export function sweepChart(
   id: string,
   of: SweptOption,
-  shown: LoadMetric,
+  shown: FigureColumn,
   lines: readonly SweepLine[],
   limits: readonly ChartLimit[] = [],
 ): Markup {
@@ -58,10 +52,10 @@ export function sweepChart(
   const hasRings = curves.some(({ marks }) => marks.some(({ isOverloaded }) => isOverloaded));
   const hasRanges = curves.some(({ marks }) => marks.some(({ range: [low, high] }) => low < high));
   const cell = ({ marks }: Curve, value: number) =>
-    formatValue(shown, marks.find((mark) => mark.value === value)?.figure);
+    formatFigureValue(shown, marks.find((mark) => mark.value === value)?.figure);
   return renderChartFigure({
     id,
-    title: loadMetricLabel(shown),
+    title: shown.label,
     note: [
       hasRanges && "A vertical line goes from the lowest round to the highest.",
       hasRings && "A ring marks a step where the backlog grew.",
@@ -77,16 +71,16 @@ export function sweepChart(
   });
 }
 
-function markPoint(point: SweepPoint, shown: LoadMetric): Mark[] {
-  const figure = shown.read(point) ?? undefined;
-  if (figure === undefined || !isMetricApplicable(shown, point)) return [];
-  const range = spreadOverRounds(shown, point.rounds) ?? [figure, figure];
+function markPoint(point: SweepPoint, shown: FigureColumn): Mark[] {
+  const figure = readColumn(shown, point);
+  if (figure === undefined) return [];
+  const range = spreadOverRounds(shown, point) ?? [figure, figure];
   return [{ value: point.value, figure, range, isOverloaded: hasGrowingBacklog(point) }];
 }
 
 interface Drawn {
   of: SweptOption;
-  shown: LoadMetric;
+  shown: FigureColumn;
   curves: readonly Curve[];
   values: readonly number[];
   limits: readonly ChartLimit[];
@@ -117,7 +111,7 @@ function draw(size: ChartSize, { of, shown, curves, values, limits }: Drawn): Ma
       html`<g class="${series}"><path class="line ${series}" d="${validatedSvgPathData(path(marks))}"/>${marks.map(drawMark)}</g>`,
   );
   const axis = html`<line class="axis" x1="${plot.left}" x2="${plot.right}" y1="${plot.bottom}" y2="${plot.bottom}"/><text class="tick" x="${(plot.left + plot.right) / 2}" y="${plot.bottom + 36}" text-anchor="middle">${nameSweptOption(of)}</text>`;
-  const label = `${loadMetricLabel(shown)} against ${nameSweptOption(of)}`;
+  const label = `${shown.label} against ${nameSweptOption(of)}`;
   return chartSvg(
     size,
     height,
@@ -128,7 +122,7 @@ function draw(size: ChartSize, { of, shown, curves, values, limits }: Drawn): Ma
 }
 
 /** A linear scale from zero to at least one, the full range of a share or an index. */
-function linearScale({ unit }: LoadMetric, highest: number, { top, bottom }: PlotArea): ValueScale {
+function linearScale({ unit }: FigureColumn, highest: number, { top, bottom }: PlotArea): ValueScale {
   const scale = scaleLinear()
     .domain([0, Math.max(1, highest)])
     .nice(4)

@@ -1,12 +1,18 @@
 import { expect, test } from "vitest";
-import { isWithinLimit, parseAssertion } from "../../../harness/lock/assertions/assertion.ts";
+import { assertionParser } from "../../../harness/lock/assertions/assertion.ts";
+import { isWithinLimit } from "../../../harness/results/figures/assertion.ts";
+
+const parseAssertion = assertionParser.parse;
 
 test.each([
-  ["acquire.p99<5ms", { limit: 5, unit: "ms", percentile: 99 }],
-  [" response.p99.9 <= 1.5 s ", { text: "response.p99.9<=1.5s", limit: 1_500, percentile: 99.9 }],
+  ["acquire.p99<5ms", { limit: 5, unit: "ms" }],
+  [" response.p99.9 <= 1.5 s ", { text: "response.p99.9<=1.5s", limit: 1_500 }],
   ["duplicates<0.5%", { limit: 0.005, unit: "share" }],
   ["rate>=20/s", { limit: 1_200, unit: "jobs/min" }],
   ["fullLoad>6000/min", { limit: 100, unit: "jobs/s" }],
+  ["fairness>=0.8", { limit: 0.8, unit: "index" }],
+  ["share>50%", { limit: 0.5, unit: "share" }],
+  ["cycles>=6000/min", { limit: 100, unit: "/s" }],
   ["acquire.roundTrips<=1", { limit: 1, unit: "" }],
 ])("%s is read with its unit", (text, expected) => {
   expect(parseAssertion(text)).toMatchObject(expected);
@@ -19,6 +25,7 @@ test.each([
   ["acquire.p99<5MB", 'there is no unit "MB"'],
   ["acquire.p99>5ms", "Use < or <="],
   ["acquire.p99", "it has no operator"],
+  ["fairness>=80", "is above 1"],
   ["rate<=5/s", "Use > or >="],
   ["rate>=1200", "not a rate with a unit"],
   ["duplicates<0", "no value is below 0"],

@@ -1,12 +1,9 @@
 import { expect, test } from "vitest";
-import { parseAssertion } from "../../../harness/lock/assertions/assertion.ts";
-import {
-  judgeAssertion,
-  judgeAssertions,
-  measureUntilSettled,
-  withAssertionResults,
-} from "../../../harness/lock/assertions/judge.ts";
+import { assertionParser } from "../../../harness/lock/assertions/assertion.ts";
+import { judgeAssertion, judgeAssertions, measureUntilSettled } from "../../../harness/lock/assertions/judge.ts";
 import { judgeSweep } from "../../../harness/lock/assertions/of-sweep.ts";
+import { mergeRoundMetrics } from "../../../harness/results/add-figures.ts";
+import { withAssertionResults } from "../../../harness/results/figures/judged-assertion.ts";
 import { findSaturationPoint } from "../../../harness/results/sweep.ts";
 import { summariseLatencies } from "../../../harness/statistics/histogram.ts";
 import { lockResult } from "../../fixtures/results/lock-result.ts";
@@ -15,11 +12,26 @@ import { lockResult } from "../../fixtures/results/lock-result.ts";
 const calls = (slow = 0, slowMs = 11, count = 1_000) =>
   summariseLatencies(Array.from({ length: count }, (_, index) => (index < slow ? slowMs : 0.7) * 1e6));
 
-function judge({ acquire = calls(), unfiltered = acquire, pings = calls(), disturbedShare = 0.01 }) {
+const parseAssertion = assertionParser.parse;
+const noRounds = mergeRoundMetrics([]);
+
+function judge({ acquire = calls(), unfiltered = acquire, pings = calls(), disturbedShare = 0.01, ...more }) {
+  const { notGranted, sleepMs, rounds, limit = "acquire.p99<5ms" } = more;
   const stalls = { disturbedShare, isFiltered: disturbedShare < 0.5, unfiltered };
-  const latency = { acquire, reference: { besideAcquire: pings }, stalls };
-  return judgeAssertion(parseAssertion("acquire.p99<5ms"), "lock", { latency });
+  const latency = { acquire, reference: { besideAcquire: pings }, stalls, notGranted };
+  const arm = { ...noRounds, ...rounds };
+  const costs = sleepMs && { acquire: { sleepMs } };
+  return judgeAssertion(parseAssertion(limit), "lock", { arm, lock: arm, latency, costs });
 }
+
+/** Rounds of 300 calls, with as many PINGs. */
+const roundsWith = (slow, slowMs, { slowPings = 0, pingMs = 0, ...more } = {}) => ({
+  rounds: {
+    acquireOutsideFaults: calls(slow, slowMs, 300),
+    reference: { besideAcquire: calls(slowPings, pingMs, 300) },
+    ...more,
+  },
+});
 
 test.each([
   ["a fast lock", {}, "held"],
@@ -40,13 +52,45 @@ test.each([
   ["a lock whose slow calls were all set aside", { unfiltered: calls(40) }, "not tested"],
   ["a lock with too few calls for a p99", { acquire: calls(0, 0, 400) }, "not tested"],
   ["a lock with too few calls, whose p90 misses", { acquire: calls(100, 11, 400) }, "violated"],
+  ["a lock whose timeout ends 2% of its calls early", { notGranted: 20 }, "not tested"],
+  ["a lock that fails one call in 1,000", { notGranted: 1 }, "held"],
+  [
+    "a lock that is barely too slow, on a busy machine",
+    { acquire: calls(1_000, 6.5), pings: calls(90), disturbedShare: 0.9 },
+    "not tested",
+  ],
+  [
+    "the same lock, if it sleeps for 6 ms",
+    { acquire: calls(1_000, 6.5), pings: calls(90), disturbedShare: 0.9, sleepMs: 6 },
+    "violated",
+  ],
+  ["a lock that is slow only in the rounds", roundsWith(30, 50), "violated"],
+  ["rounds whose PINGs were as slow", roundsWith(30, 50, { slowPings: 30, pingMs: 50 }), "held"],
+  ["rounds whose PINGs explain only a part", roundsWith(30, 50, { slowPings: 30, pingMs: 30 }), "not tested"],
+  ["rounds with as many slow calls as chance gives", roundsWith(6, 50), "held"],
+  ["rounds in which only each worker's first call is slow", roundsWith(12, 50, { coldCalls: 12 }), "held"],
+  [
+    "rounds in which a tenth of the calls time out early",
+    roundsWith(0, 0, { figures: { failedCalls: 30 } }),
+    "not tested",
+  ],
   ["a lock that never answered", { acquire: calls(0, 0, 0) }, "not tested"],
 ])("acquire.p99<5ms for %s is %3$s", (_, measured, state) => {
   expect(judge(measured).state).toBe(state);
 });
 
 test("a missed limit names the figure, its value and the limit", () => {
-  expect(judge({ acquire: calls(40, 7.2) }).message).toBe("Acquire p99 is 7.2 ms, above your limit of 5 ms.");
+  expect(judge({ acquire: calls(40, 7.2) }).message).toBe(
+    "Acquire p99 is 7.2 ms in the benchmark, above your limit of 5 ms.",
+  );
+  expect(judge(roundsWith(30, 50)).message).toBe("Acquire p99 is 50 ms in the rounds, above your limit of 5 ms.");
+});
+
+test.each([
+  [1, "not tested"],
+  [3, "violated"],
+])("with %i slow calls in the rounds, a limit on the maximum is %s", (slow, state) => {
+  expect(judge({ ...roundsWith(slow, 900, { coldCalls: 12 }), limit: "acquire.max<100ms" }).state).toBe(state);
 });
 
 const withLimits = (result, ...texts) =>
@@ -76,8 +120,8 @@ test.each([
 
 test.each([
   [["held"], 1],
-  [["violated", "violated"], 2],
-  [["violated", "held"], 2],
+  [["violated", "held"], 1],
+  [["not tested", "violated"], 2],
   [["not tested", "not tested", "not tested", "held"], 3],
 ])("attempts that are %j take %i measurements", async (states, expected) => {
   let attempts = 0;

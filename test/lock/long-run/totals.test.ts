@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 import { Timeline } from "../../../harness/lock/long-run/timeline.ts";
 import { LongRunTotals } from "../../../harness/lock/long-run/totals.ts";
-import { lockMetrics } from "../../../harness/results/lock-metrics.ts";
+import { lockFigures } from "../../../harness/results/figures/lock.ts";
 import { summariseLatencies } from "../../../harness/statistics/histogram.ts";
 import { lockResult, overlapFinding } from "../../fixtures/results/lock-result.ts";
 import { planOf } from "../checks/hand-written.ts";
@@ -52,7 +52,7 @@ test("the rate of a stopped run counts its last part only for the time that it r
   const whole = { ...first, arms: arms.map((arm) => ({ ...arm, jobs: { ...arm.jobs, executed: 100 } })) };
   const result = unite([whole, cutShort], "SIGINT");
   expect(result.status).toBe("interrupted");
-  expect(lockMetrics.rate.read({ result, arm: result.arms[2] })).toBeCloseTo(1_200);
+  expect(lockFigures.rate.read({ result, arm: result.arms[2] })).toBeCloseTo(1_200);
 });
 
 test("the report of a long run shows the part that failed", () => {

@@ -155,7 +155,7 @@ describe("a lock result's metrics", () => {
     // control arm counts.
     expect(lock?.acquireOutsideFaults.count).toBe(18);
     expect(control?.acquire.count).toBe(26);
-    expect(control?.acquireOutsideFaults.count).toBe(24);
+    expect(control?.acquireInBursts?.count).toBe(2);
   });
 
   test("a lock run's time series has a point per 100 ms until the queue is drained, and includes every job", () => {
@@ -450,14 +450,19 @@ test("a Redis command trace that was read late causes a warning only if its time
   expect(delaysOf(at(5, 5), at(8200, 10))).toEqual([expect.stringMatching(/^For 1 of 2 commands in the trace of /)]);
 });
 
-test("a lock result's reference PING latency for acquires excludes PINGs during an injected pause, and is omitted if the history has no PINGs", () => {
+test("a lock result's reference PING latency excludes PINGs during an injected pause, and is omitted if the history has no PINGs", () => {
   const trip = (atMs: number, beside: string, tookMs: number) => ({
     ...milestone(atMs, ""),
     op: "reference",
     worker: 1,
     detail: { beside, tookNs: tookMs * 1e6 },
   });
-  const trips = [trip(500, "acquire", 1), trip(2_900, "acquire", 800), trip(2_950, "release", 2)];
+  const trips = [
+    trip(500, "acquire", 1),
+    trip(2_900, "acquire", 800),
+    trip(2_950, "release", 2),
+    trip(600, "release", 2),
+  ];
   const lockOf = (more) => {
     const rounds = [1, 2].map((number) => {
       const { arm, round, events } = roundOf(planned().arms.at(-1).name, number);

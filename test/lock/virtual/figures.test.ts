@@ -13,7 +13,7 @@ await prepareThread();
 const { simulateRounds } = await import("../../../harness/lock/virtual/simulate.ts");
 const { computeLockOrBaselineMetrics } = await import("../../../harness/lock/result/arm-figures.ts");
 const { collectRoundMeasurements } = await import("../../../harness/lock/result/round-facts.ts");
-const { commandsPerJob } = await import("../../../harness/results/add-figures.ts");
+const { commandsPerJob } = await import("../../../harness/results/figures/lock.ts");
 const { hasGrowingBacklog } = await import("../../../harness/results/backlog.ts");
 const { loadWorkload } = await import("../../fixtures/workloads/load-workload.ts");
 const { planOf } = await import("../checks/hand-written.ts");

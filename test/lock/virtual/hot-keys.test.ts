@@ -9,7 +9,8 @@ import { prepareThread } from "../../../harness/simulation/node/replace-globals.
 await prepareThread();
 const { simulateRounds } = await import("../../../harness/lock/virtual/simulate.ts");
 const { resultOfRun } = await import("../../../harness/lock/judge-run.ts");
-const { commandsPerJob } = await import("../../../harness/results/add-figures.ts");
+const { commandsPerJob, lockFigures } = await import("../../../harness/results/figures/lock.ts");
+const { mergeRoundMetrics } = await import("../../../harness/results/add-figures.ts");
 const { buildLockReport } = await import("../../../reports/documents/lock.ts");
 const { loadWorkload } = await import("../../fixtures/workloads/load-workload.ts");
 const { planOf } = await import("../checks/hand-written.ts");
@@ -64,7 +65,10 @@ test("with four workers on one hot key, a FIFO lock is reported as fair, and eac
 test("a lock whose last holder always reacquires it is reported as unfair, although each successful acquire is immediate", async () => {
   const { arm, hotKeys, notes } = await compete(lastHolderWins);
   expect(hotKeys.fairness).toBe(0.25);
-  expect(arm.grant!.p99Ms).toBeLessThan(1);
+  expect(arm.grant!.p90Ms).toBeLessThan(1);
+  expect(arm.grant!.maxMs).toBeGreaterThan(990);
+  // A worker that gets no grant in three rounds has waited for all of them.
+  expect(lockFigures.grant.read({ lock: mergeRoundMetrics([arm, arm, arm]) }).maxMs).toBeGreaterThan(2_990);
   expect(hotKeys.longestStarvationMs).toBeGreaterThan(999);
   expect(hotKeys.handOver.count).toBe(0);
   expect(notes).toContain(
@@ -86,8 +90,8 @@ test("a non-blocking lock is retried at the reported interval, at one command pe
   // Three workers are waiting at any time, and each retries about every 10.5 ms.
   expect(hotKeys.retries).toBeGreaterThan(250);
   expect(hotKeys.retries).toBeLessThan(310);
-  const refusals = arm.acquire.count - arm.grant!.count;
-  expect(arm.redisUsage!.commands).toBe(4 * arm.grant!.count + refusals);
+  const refusals = arm.acquire.count - arm.release!.count;
+  expect(arm.redisUsage!.commands).toBe(4 * arm.release!.count + refusals);
   expect(notes).toContain("after a random 5.00 ms to 15.0 ms");
   expect(result.properties).toContainEqual(expect.objectContaining({ name: "mutual exclusion", state: "held" }));
 });
