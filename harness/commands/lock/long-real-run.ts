@@ -9,7 +9,7 @@ import { withStorageErrors } from "../../core/storage-error.ts";
 import { HISTORY_FILE, storeHistory } from "../../history/journal.ts";
 import { readStoredHistory } from "../../history/read.ts";
 import { judgeAssertions } from "../../lock/assertions/judge.ts";
-import { GrowthWatch } from "../../lock/long-run/lock-growth.ts";
+import { GrowthWatch } from "../../lock/long-run/growth.ts";
 import { LongRunRig, runsArmsConcurrently } from "../../lock/long-run/rig.ts";
 import type { LongRunPlan } from "../../lock/long-run/split.ts";
 import { LongRunTotals } from "../../lock/long-run/totals.ts";
