@@ -1,6 +1,6 @@
 import type { FindingClass } from "../contracts/check.ts";
 
-const NEVER_REMOVED = "Nothing removed them, even while the lock was idle.";
+const NEVER_REMOVED = "Nothing removes them.";
 
 export const LEAK_CLASSES = {
   "hygiene: leaked keys": {

@@ -53,21 +53,27 @@ function findLimit({ what, bytes }: Leak): { count: number; clause: string } | u
   return bytes ? { count: GIGABYTE / bytes, clause: "they take about 1 GB in Redis" } : undefined;
 }
 
-function describeRate({ what, perCall }: Leak): string {
-  if (what === "heap") return `${formatBytes(perCall)} per call`;
-  return perCall < 0.75 ? `one in ${formatCount(1 / perCall)} calls` : `${formatCount(perCall)} per call`;
+/** A long run counts its jobs, each of which may call the lock more than once. */
+const unitOf = ({ kind }: Leak): string => (kind ? "call" : "job");
+
+function describeRate(leak: Leak): string {
+  const { what, perCall } = leak;
+  if (what === "heap") return `${formatBytes(perCall)} per ${unitOf(leak)}`;
+  return perCall < 0.75
+    ? `one in ${formatCount(1 / perCall)} ${unitOf(leak)}s`
+    : `${formatCount(perCall)} per ${unitOf(leak)}`;
 }
 
 export function describeLeak(leak: Leak, callsPerMinute: number): string {
   const { what, kind, calls, grewBy, command, place, perCall } = leak;
   const amount = what === "heap" ? `${formatBytes(grewBy)} of heap` : `${formatCount(grewBy)} ${NOUNS[what]}`;
-  const made = `${formatCount(calls)} ${kind ? CALLS_OF_KIND[kind] : "calls of the long run"}`;
+  const made = `${formatCount(calls)} ${kind ? CALLS_OF_KIND[kind] : "jobs of the long run"}`;
   const origin = command ?? place;
   const limit = findLimit(leak);
   return [
     `${made} left ${amount}, ${describeRate(leak)}${origin ? `, from ${origin}` : ""}.`,
     limit &&
-      `At ${formatCount(callsPerMinute)} such calls a minute, ${limit.clause} in ${formatMinutes(limit.count / perCall / callsPerMinute)}.`,
+      `At ${formatCount(callsPerMinute)} such ${unitOf(leak)}s a minute, ${limit.clause} in ${formatMinutes(limit.count / perCall / callsPerMinute)}.`,
   ]
     .filter(Boolean)
     .join(" ");

@@ -9,6 +9,7 @@ import {
 } from "../../simulation/process/simulation-process.ts";
 import { isNotSimulatedError } from "../../simulation/redis/gaps.ts";
 import { type Warning, warning } from "../../verdict/warnings.ts";
+import type { LeakFindings } from "../leaks/find-leaks.ts";
 import { contentionSchedule } from "./aimed-schedules.ts";
 import type { Defect } from "./defects.ts";
 import type { LongUseFindings, LongUseOptions } from "./long-use.ts";
@@ -140,7 +141,7 @@ async function searchAndMeasure(
     const explored = { ...searched, properties, doubt, warnings, margins: [], ownTtlMs: ownLeaseMs || undefined };
     if (known || isBrief) return explored;
     const withLongUse = async (rest: LockExploration): Promise<LockExploration> => {
-      const longUse = await processes[0]!.call("testLongUse", LONG_USE).catch(explainUntestedLongUse(LONG_USE));
+      const longUse = await callLongUseTest(processes[0]!.call, LONG_USE);
       signal.throwIfAborted();
       return { ...rest, longUse };
     };
@@ -226,18 +227,34 @@ export async function measureInFreshProcess(
 ): Promise<{ costs: Awaited<ReturnType<ScheduleRunner["measureCosts"]>>; longUse: LongUseFindings }> {
   const { call, end } = startRunner({ ...owner, isBrief: true });
   try {
-    const loading = call("load", subject);
-    const costs = countsCosts ? await loading.then(() => call("measureCosts")).catch(() => undefined) : undefined;
-    const testing = loading.then(() => call("testLongUse", options));
-    return { costs, longUse: await testing.catch(explainUntestedLongUse(options)) };
+    const loadError = await call("load", subject).then(
+      () => undefined,
+      (error: unknown) => ({ error }),
+    );
+    if (loadError)
+      return { costs: undefined, longUse: withoutLongUse(options, { gaps: [explainGap(loadError.error)] }) };
+    const costs = countsCosts ? await call("measureCosts").catch(() => undefined) : undefined;
+    return { costs, longUse: await callLongUseTest(call, options) };
   } finally {
     end();
   }
 }
 
-const explainUntestedLongUse =
-  ({ testsLeaks }: LongUseOptions) =>
-  (error: unknown): LongUseFindings => {
-    const gaps = [`any call, because the lock could not be simulated (${messageOf(error).split(/\.(?: |$)/)[0]})`];
-    return { leaks: testsLeaks ? { calls: 0, found: [], kept: [], gaps } : undefined, waiters: undefined };
-  };
+/** A test that breaks off, except at a limit of the simulation, cannot pass. It may have run out of memory. */
+const callLongUseTest = (call: RunnerProcess["call"], options: LongUseOptions): Promise<LongUseFindings> =>
+  call("testLongUse", options).catch((error: unknown) =>
+    withoutLongUse(
+      options,
+      isSimulatorLimitation(error)
+        ? { gaps: [explainGap(error)] }
+        : { doubt: `The leak test ended early: ${messageOf(error)}` },
+    ),
+  );
+
+const explainGap = (error: unknown): string =>
+  `any call, because the lock could not be simulated (${messageOf(error).split(/\.(?: |$)/)[0]})`;
+
+const withoutLongUse = ({ testsLeaks }: LongUseOptions, why: Partial<LeakFindings>): LongUseFindings => ({
+  leaks: testsLeaks ? { calls: 0, found: [], kept: [], gaps: [], ...why } : undefined,
+  waiters: undefined,
+});

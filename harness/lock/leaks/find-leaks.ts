@@ -18,6 +18,8 @@ const MAX_EVENTS = { first: 60_000, inAll: 1_500_000 };
 const MAX_LEAKED = 4_000;
 /** A step that takes another path so often in a row does not apply to this lock. */
 const MAX_MISSES = 5;
+/** Source lines are recorded until about this many things have leaked, because that is slow. */
+const TRACED_LEAKS = 10;
 const PRUNE_EVERY_STEPS = 1_000;
 
 type Counts = ReadonlyMap<string, ResourceCount>;
@@ -41,9 +43,14 @@ export async function findLeaks(subject: CalledLock, behavior: WaitBehavior): Pr
       test.census?.[Symbol.dispose]();
     }
     all.calls += test.done;
+    if (all.calls === 0) return { ...all, gaps: [all.gaps[0] ?? "any call, because none succeeded in virtual time"] };
   }
   return all;
 }
+
+/** As many calls again, or just enough for a steady leak of this size to exceed the bound. */
+const planMoreCalls = (done: number, count: number): number =>
+  Math.ceil(done * Math.min(1, Math.max(0.1, (1.05 * LARGEST_BOUND) / count - 1)));
 
 /** The test of one kind of call. It adds what it finds to the findings of the earlier kinds. */
 class RepeatedCalls {
@@ -85,8 +92,14 @@ class RepeatedCalls {
   private async confirm(ids: readonly string[], first: Counts, warm: Counts, warmCalls: number): Promise<void> {
     let [suspects, before] = [ids, first];
     for (let doubling = 1; suspects.length > 0; doubling += 1) {
-      const repeat = () => this.repeat(this.planMoreCalls(suspects, before), this.calls.events + MAX_EVENTS.inAll / 2);
-      await (doubling === 1 ? this.census!.resources.trace(repeat) : repeat());
+      const smallest = Math.min(...suspects.map((id) => before.get(id)!.count));
+      const untilEvents = this.calls.events + MAX_EVENTS.inAll / 2;
+      const goal = this.done + planMoreCalls(this.done, smallest);
+      if (doubling === 1) {
+        const traced = Math.ceil(this.done * Math.min(1, TRACED_LEAKS / smallest));
+        await this.census!.resources.trace(() => this.repeat(traced, untilEvents));
+      }
+      await this.repeat(goal - this.done, untilEvents);
       const now = await this.count();
       const isOverBudget = this.calls.events > MAX_EVENTS.inAll / 2;
       const isLast = doubling > 1 && (isOverBudget || [...now.values()].some(({ count }) => count > MAX_LEAKED));
@@ -95,12 +108,6 @@ class RepeatedCalls {
       for (const id of leaks) this.report(now.get(id)!, warm.get(id)?.count ?? 0, this.done - warmCalls);
       [suspects, before] = [risen.filter((id) => !leaks.includes(id)), now];
     }
-  }
-
-  /** Twice as many calls as before, or just enough for a steady leak to exceed the bound. */
-  private planMoreCalls(ids: readonly string[], counts: Counts): number {
-    const smallest = Math.min(...ids.map((id) => counts.get(id)!.count));
-    return Math.ceil(this.done * Math.min(1, Math.max(0.1, (1.05 * LARGEST_BOUND) / smallest - 1)));
   }
 
   private listRisen(ids: readonly string[], before: Counts, now: Counts): string[] {

@@ -71,7 +71,7 @@ function listLostWakeUp({ arm, lostWakeUp }: WaiterFigures): LongUseFinding[] {
 function listUnviolated({ arm, calls, doubt, inLongRun = [] }: LeakTest): Property[] {
   const named = { arm, name: NO_LEAK };
   if (doubt !== undefined) {
-    const message = `${toSentence(doubt)} Look for a leak of pool slots, or for a flag that stays set.`;
+    const message = `${toSentence(doubt)} Look for something that the lock uses up, such as memory or the slots of a pool.`;
     return [{ ...named, state: "not tested", message }];
   }
   // A lock that the simulation could not call has only gaps.

@@ -14,6 +14,8 @@ import { averageLevels, LockGrowth, type ResourcesInUse } from "./lock-growth.ts
 export class GrowthWatch {
   private readonly plan: LockPlan;
   private readonly locks = new Map<string, LockGrowth>();
+  /** The latest rate of each lock under `--rate max`. */
+  private readonly cyclesPerMinute = new Map<string, number>();
   private readonly announced = new Set<string>();
 
   constructor(plan: LockPlan) {
@@ -30,6 +32,7 @@ export class GrowthWatch {
       const own = inUse.get(name);
       if (role !== "lock" || !own) continue;
       const calls = this.plan.load.kind === "open" ? jobs.executed : acquire.count;
+      if (this.plan.load.kind === "max") this.cyclesPerMinute.set(name, (60_000 * calls) / roundMs);
       this.growthOf(name).add({ calls, loadMs: roundMs }, own, baselineHeapBytes);
     }
   }
@@ -69,13 +72,14 @@ export class GrowthWatch {
 
   private testOf({ name: arm, lock }: PlannedArm, { leaks = [] }: LockResult): LeakTest {
     const { load } = this.plan;
-    const callsPerMinute = load.kind === "open" ? load.perMinute : DEFAULT_CALLS_PER_MINUTE;
+    const callsPerMinute =
+      load.kind === "open" ? load.perMinute : this.cyclesPerMinute.get(arm) || DEFAULT_CALLS_PER_MINUTE;
     const untested = { arm, callsPerMinute, calls: 0, found: [], kept: [], gaps: [] };
     const test = this.growthOf(arm).addTo(leaks.find((one) => one.arm === arm) ?? untested);
     const ofHeap =
       test.inLongRun?.includes("heap") || test.found.length > 0 ? [] : [explainUnjudgedHeap(isBridged(lock))];
     const ofAll = test.inLongRun?.length ? ofHeap : [`real processes, which need ${MIN_READINGS + 1} rounds`];
-    return { ...test, gaps: [...test.gaps, ...ofAll, ...listResetGaps(this.plan)] };
+    return { ...test, callsPerMinute, gaps: [...test.gaps, ...ofAll, ...listResetGaps(this.plan)] };
   }
 }
 

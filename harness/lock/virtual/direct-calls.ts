@@ -171,9 +171,11 @@ export class DirectCalls {
     const { load, options, mayWait } = this.subject;
     const nodes = this.servers.map(({ port }) => ({ host: "127.0.0.1", port, db: 0 }));
     const clock = { now: () => caller.process.wallMs() };
-    caller.lock = await this.world.network.ask(caller.process, async () =>
-      (await load(worker)).createLock({ nodes, options, keyPrefix: KEY_PREFIX, clock, mayWait }),
-    );
+    const create = async () =>
+      (await load(worker)).createLock({ nodes, options, keyPrefix: KEY_PREFIX, clock, mayWait });
+    caller.lock = await this.world.network.ask(caller.process, create).catch((error: unknown) => {
+      throw new BrokenCallsError(`the lock could not be created: ${messageOf(error)}`);
+    });
   }
 
   private async findStuckStep(): Promise<string> {
