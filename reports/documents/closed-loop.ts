@@ -13,6 +13,7 @@ import {
   spreadOverRounds,
 } from "../summary/figure-columns.ts";
 import { lockColumnHeading } from "../summary/lock-figures.ts";
+import { listWaiterNotes } from "../summary/long-use.ts";
 
 // The parts of a report that only `--rate max` has.
 
@@ -33,6 +34,7 @@ export function explainClosedLoop(result: LockResult): string[] {
     describeCeiling(result),
     ...describeRetries(arms, plan.hotKeys.retryAfterMs),
     ...nameUnfair(arms),
+    ...listWaiterNotes(result),
     ...nameEmptyRounds(arms),
     ...nameBottlenecks(result),
   ];

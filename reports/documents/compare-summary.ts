@@ -118,6 +118,7 @@ function describeSame(rows: readonly ComparisonRow[], changed: readonly Comparis
 /** Figures that share a word in the sentence on what is the same, by the pattern of their names. */
 const FAMILIES: readonly (readonly [RegExp, string])[] = [
   [/^leaks\./, "leaks"],
+  [/^waiters\./, "waiters"],
   [/\.sleep$/, "sleeps"],
   [/commands$/, "Redis commands"],
   [/^(failedCalls|pause\.(errors|unfinished))$/, "failed calls"],

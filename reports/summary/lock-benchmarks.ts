@@ -35,6 +35,8 @@ export function describeMeasurementPhase(phase: MeasurementPhase, result: LockRe
       return "One instance of the lock in long use, in processor time";
     case "virtual time":
       return "In virtual time, the same on any machine";
+    case "leaks":
+      return "Leaked, by the kind of call that leaks most";
     case "sweep":
       return "Over all steps of the sweep";
   }

@@ -13,11 +13,16 @@ export const listKeptKeys = ({ leaks = [] }: LongUse): string[] =>
     ),
   );
 
-export function describeWaiters({ commandsPerSecond, overtakingShare, longestWaitMs }: WaiterFigures): string[] {
-  const polling = `A waiter sends ${formatNumber(commandsPerSecond, commandsPerSecond < 10 ? 1 : 0)} commands per second.`;
-  if (overtakingShare === undefined) return [polling];
-  return [
-    polling,
-    `On one busy key, ${formatPercent(overtakingShare)} of the grants overtook an earlier waiter, and the longest wait was ${formatMs(longestWaitMs)}.`,
-  ];
+/** A lock is called unfair if more of its grants than this overtake an earlier waiter. */
+const UNFAIR_SHARE = 0.1;
+
+/** The waiters' figures in words, for reports without the table of figures. */
+export const listWaiterNotes = ({ waiters = [] }: LongUse): string[] =>
+  waiters.map((figures) => `With ${escapeAndTruncate(figures.arm, 60)}, ${describeWaiters(figures)}`);
+
+function describeWaiters({ commandsPerSecond, overtakingShare, longestWaitMs }: WaiterFigures): string {
+  const polling = `a waiter sends ${formatNumber(commandsPerSecond, commandsPerSecond < 10 ? 1 : 0)} commands per second in virtual time.`;
+  if (overtakingShare === undefined) return polling;
+  const lead = overtakingShare > UNFAIR_SHARE ? "The lock is unfair: on" : "On";
+  return `${polling} ${lead} a hot key, ${formatPercent(overtakingShare)} of the grants overtook an earlier waiter, and the longest wait was ${formatMs(longestWaitMs)}.`;
 }

@@ -24,6 +24,7 @@ test.each([
   ["log-of-a-day", []],
   ["markers", [{ pattern: "done:*", perCall: 1, ttlMs: expect.closeTo(7 * 86_400_000, -4) }]],
   ["counter", [{ pattern: "fence:*", perCall: 1 }]],
+  ["counter-in-a-hash", [{ pattern: "state:*" }]],
   ["timeout", []],
   ["poller", []],
   ["own-emitter", []],

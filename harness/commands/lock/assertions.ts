@@ -21,6 +21,8 @@ interface PlannedRun {
   plan: LockPlan;
   tests: readonly LockTest[];
   locks: readonly MatrixLock[];
+  /** True if the run is split into parts. */
+  isSplit: boolean;
 }
 
 /** Returns what the run lacks and what to do, or false if it lacks nothing. */
@@ -45,7 +47,7 @@ const CONDITIONS: Readonly<Record<Condition, Obstacle>> = {
     "it is measured only for your own lock in JavaScript. Pass one with --lock FILE",
   "full length": ({ plan }) =>
     benchmarkDurationFactor(plan) < 1 && "a short run skips it. Use the default --duration, or a longer one",
-  "leak test": needsTest("leaks"),
+  "long run": ({ isSplit }) => !isSplit && "only a long run watches the heap. Use --duration 10min",
   saturation: ({ values }) =>
     values.redis.length > 0 &&
     !values.allowSaturation &&
@@ -76,6 +78,7 @@ const PHASES: Readonly<Record<MeasurementPhase, readonly Obstacle[]>> = {
       locks.some(({ queue, isBridged }) => queue !== undefined || isBridged) &&
       "it is counted in virtual time, which needs a lock in JavaScript. Limit a latency instead",
   ],
+  leaks: [needsTest("leaks")],
   sweep: [({ values }) => values.sweep?.of !== "rate" && "only a rate sweep measures it. Add --sweep rate"],
 };
 

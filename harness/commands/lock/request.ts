@@ -124,7 +124,7 @@ export async function makeLockRequest(given: LockOptions, context: CommandReques
   if (values.toxiproxy !== undefined) {
     refuseOnToxiproxy(plan, { nodes: shapeOf(values).nodes, externalServers: values.redis });
   }
-  refuseUnmeasuredAssertions({ values, plan, tests, locks });
+  refuseUnmeasuredAssertions({ values, plan, tests, locks, isSplit: parts !== undefined });
   const benchmarks = BENCHMARKS.filter((name) => includesTest(tests, name));
   const countsCosts =
     benchmarks.length > 0 || values.assert.some((assertion) => isMeasuredIn(assertion, "virtual time"));

@@ -31,6 +31,7 @@ export async function testLongUse(subject: CalledLock, testsLeaks: boolean): Pro
     contention = new Contention(calls);
     return contention.measure();
   }).catch(unlessBroken);
+  if (figures && !contention?.hasGrantedAfterWait) return { leaks, waiters: undefined };
   const { commandsPerSecond } = behavior;
   return { leaks, waiters: { commandsPerSecond, lostWakeUp: contention?.lostWakeUp, ...figures } };
 }

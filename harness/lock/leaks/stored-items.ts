@@ -17,12 +17,11 @@ interface StoredKey {
   command: string;
   /** The address of the worker that sent the command. */
   sender: string;
-  /** True if the key counts upwards, as one for fencing tokens does. It must outlive every lease. */
-  isCounter: boolean;
-  wasDecremented: boolean;
+  /** Whether each counter of this key has only ever risen: by field for a hash, and under "" for the whole key. */
+  rising: Map<string, boolean>;
 }
 
-const INCREMENT = /^(H|Z)?INCR/;
+const COUNTS = /^(H?INCR|DECR)/;
 
 const findPattern = (keys: readonly string[]): string => findMostFrequent(keys.slice(-100).map(toKeyPattern)) ?? "";
 
@@ -56,7 +55,7 @@ export class StoredItems {
   }
 
   count(): ResourceCount[] {
-    const leftovers = this.listLiveKeys().filter(({ entry, isCounter }) => entry.expiresAtMs === NEVER && !isCounter);
+    const leftovers = this.listLiveKeys().filter((one) => one.entry.expiresAtMs === NEVER && !this.isCounter(one));
     const byWriter = Map.groupBy(leftovers, ({ command, sender }) => `${command} from ${sender}`);
     return [
       ...[...byWriter].map(([writer, keys]) => countKeys(writer, keys)),
@@ -78,7 +77,7 @@ export class StoredItems {
   /** The counters and the keys with a TTL that exist now, if the calls so far left more than a few. */
   listKept(callCount: number): KeptKeys[] {
     const nowMs = this.calls.servers[0]!.process.wallMs();
-    const kept = this.listLiveKeys().filter(({ entry, isCounter }) => isCounter || entry.expiresAtMs !== NEVER);
+    const kept = this.listLiveKeys().filter((one) => this.isCounter(one) || one.entry.expiresAtMs !== NEVER);
     return [...Map.groupBy(kept, ({ key }) => toKeyPattern(key))]
       .filter(([, keys]) => keys.length >= callCount / 10)
       .map(([pattern, keys]) => {
@@ -101,13 +100,18 @@ export class StoredItems {
     if (!entry) return void this.keys.delete(id);
     const { words = [], sender = "" } = this.running ?? {};
     const command = String(words[0]).toUpperCase();
-    const isIncrement = INCREMENT.test(command);
-    const wasDecremented =
-      this.keys.get(id)?.wasDecremented ||
-      command.startsWith("DECR") ||
-      (isIncrement && words.slice(2).some((word) => Number(word) < 0));
-    const isCounter = (isIncrement && !wasDecremented) || this.isDeclaredCounter(key);
-    this.keys.set(id, { key, entry, command, sender: sender.replace(/:\d+$/, ""), isCounter, wasDecremented });
+    const rising = this.keys.get(id)?.rising ?? new Map<string, boolean>();
+    const field = command.startsWith("H") ? (words[2] ?? "") : "";
+    const goesUp = command.includes("INCR") && !(Number(words.at(-1)) < 0);
+    if (COUNTS.test(command)) rising.set(field, goesUp && rising.get(field) !== false);
+    else if (command === "HDEL") for (const removed of words.slice(2)) rising.delete(removed);
+    this.keys.set(id, { key, entry, command, sender: sender.replace(/:\d+$/, ""), rising });
+  }
+
+  /** Whether a key holds nothing but counters that only rise, as for fencing tokens. They must outlive every lease. */
+  private isCounter({ key, entry: { value }, rising }: StoredKey): boolean {
+    const fields = value instanceof Map ? [...value.keys()] : [""];
+    return fields.every((field) => rising.get(field)) || this.isDeclaredCounter(key);
   }
 
   private listLiveKeys(): StoredKey[] {
@@ -134,9 +138,9 @@ const countKeys = (writer: string, keys: readonly StoredKey[]): ResourceCount =>
   }),
 });
 
-function countMembersOf({ key, command, entry: { value } }: StoredKey): ResourceCount[] {
+function countMembersOf({ key, command, entry: { value }, rising }: StoredKey): ResourceCount[] {
   if (typeof value === "string") return [];
-  const count = countMembers(value);
+  const count = countMembers(value) - [...rising.values()].filter(Boolean).length;
   const describe = () => ({
     what: "members" as const,
     command: `${command} ${toKeyPattern(key)}`,

@@ -3,7 +3,7 @@ import { randomStream } from "../../core/random-stream.ts";
 import type { WaiterFigures } from "../../results/leak-schema.ts";
 import { NEVER } from "../../simulation/redis/keyspace.ts";
 import type { Caller, DirectCalls } from "../virtual/direct-calls.ts";
-import { warmUp } from "./observe-wait.ts";
+import { LONGEST_REFUSAL_MS, warmUp } from "./observe-wait.ts";
 
 const TTL_MS = 15_000;
 /** In the crowd, each process has up to two callers. Each asks again as soon as it has released the key. */
@@ -24,6 +24,8 @@ type LostWakeUp = NonNullable<WaiterFigures["lostWakeUp"]>;
 
 export class Contention {
   lostWakeUp: LostWakeUp | undefined;
+  /** False for a lock that only pauses before it refuses. */
+  hasGrantedAfterWait = false;
   private readonly calls: DirectCalls;
   private readonly name: string;
   private readonly waits: { askedMs: number; grantedMs: number }[] = [];
@@ -105,6 +107,7 @@ export class Contention {
       this.noteSleep(calledMs, grant === undefined, situation);
       if (grant) {
         this.calls.beginStep();
+        this.hasGrantedAfterWait ||= this.calls.nowMs - calledMs > LONGEST_REFUSAL_MS;
         this.waits.push({ askedMs, grantedMs: this.calls.nowMs });
         [this.holders, this.freeSinceMs] = [this.holders + 1, undefined];
         await job();

@@ -14,7 +14,7 @@ export const UNKNOWN_WAIT: WaitBehavior = { waits: true, gaveUpAfterMs: 0, comma
 
 const TTL_MS = 300_000;
 /** A refusal takes a few round trips, and may first open a connection. Anything longer is a wait. */
-const LONGEST_REFUSAL_MS = 4;
+export const LONGEST_REFUSAL_MS = 4;
 /** The commands of a wait are counted for this long, or until there are enough. */
 const COUNTED = { ms: 5_000, commands: 500 };
 /** Pauses of doubling length, up to two minutes in all, find the timeout of a waiter without simulating each poll. */

@@ -13,6 +13,7 @@ export const MEASUREMENT_PHASES = [
   "best case",
   "long use",
   "virtual time",
+  "leaks",
   "sweep",
 ] as const;
 export type MeasurementPhase = (typeof MEASUREMENT_PHASES)[number];
@@ -36,7 +37,7 @@ export type Condition =
   | "JavaScript"
   | "own JavaScript"
   | "full length"
-  | "leak test"
+  | "long run"
   | "saturation"
   | "pause"
   | "failover"

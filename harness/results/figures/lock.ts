@@ -5,7 +5,7 @@
 import { mergeLatencies, summariseLatencies } from "../../statistics/histogram.ts";
 import { hasGrowingBacklog } from "../backlog.ts";
 import { capitalizeFirstWord } from "../causes.ts";
-import { readLeakPerCall } from "../leak-schema.ts";
+import { type Leak, readLeakPerCall } from "../leak-schema.ts";
 import type { ArmFigures, Latency } from "../lock-schema.ts";
 import { countPreventableDuplicates } from "../ttl.ts";
 import { isMeasured } from "./figure.ts";
@@ -231,30 +231,42 @@ function costsOf(call: LockCall): LockValue[] {
   ];
 }
 
-function leakOf(resource: "timer" | "listener" | "connection", state: string): LockValue {
+function leakOf(resource: Leak["resource"], one: string, state: string): LockValue {
   const read = ({ result, arm }: LockFigureSource): number | undefined =>
     readLeakPerCall(
       result?.leaks?.find((test) => test.arm === arm.name),
-      `${resource}s`,
+      resource,
     );
-  const floor = 0.001;
+  const isHeap = resource === "heap";
+  const many = isHeap ? "bytes" : resource;
   return {
     type: "value",
-    name: `leaks.${resource}s`,
-    label: `${capitalizeFirstWord(resource)}s left per acquire`,
-    phase: "virtual time",
-    needs: ["leak test"],
-    unit: "",
+    name: `leaks.${resource}`,
+    label: `${capitalizeFirstWord(resource)} left per call`,
+    phase: "leaks",
+    needs: isHeap ? ["real time", "JavaScript", "long run"] : [],
+    unit: isHeap ? "bytes" : "",
     threshold: 0.5,
     isOptional: true,
     read,
-    isOnScreen: (from) => (read(from) ?? 0) > floor,
+    isOnScreen: (from) => Boolean(read(from)),
     exact: {
-      floor,
+      floor: 0.001,
       describeChange: (head, base) =>
-        `each acquire now leaves ${head === "1" ? `one ${resource}` : `${head} ${resource}s`} ${state}${base === "0" ? "" : ` instead of ${base}`}`,
+        `each call now leaves ${head === "1" ? `one ${one}` : `${head} ${many}`} ${state}${base === "0" ? "" : ` instead of ${base}`}`,
     },
   };
+}
+
+/** A figure of a lock whose acquire waits for a busy key. Polling and unfairness are choices, so they fail nothing. */
+function ofWaiters(field: "commandsPerSecond" | "overtakingShare" | "longestWaitMs") {
+  return {
+    type: "value",
+    phase: "virtual time",
+    isOptional: true,
+    read: ({ result, arm }: LockFigureSource) => result?.waiters?.find((one) => one.arm === arm.name)?.[field],
+    isOnScreen: () => true,
+  } as const;
 }
 
 const bestCaseOf = (percentile: "p50" | "p99", threshold: number): LockValue & { threshold: number } => ({
@@ -493,9 +505,6 @@ export const lockFigures = {
     isOptional: true,
     read: ({ latency }) => latency?.cpu?.cycleMs,
   },
-  leakedTimers: leakOf("timer", "running"),
-  leakedListeners: leakOf("listener", "attached"),
-  leakedConnections: leakOf("connection", "open"),
   pause: {
     type: "latency",
     name: "pause",
@@ -562,6 +571,39 @@ export const lockFigures = {
         `the wait for a busy key now ends ${head} ms after its release instead of ${base} ms`,
     },
   },
+  waiterCommands: {
+    ...ofWaiters("commandsPerSecond"),
+    name: "waiters.commands",
+    label: "Commands of one waiter",
+    unit: "/s",
+    threshold: 0.5,
+    exact: {
+      floor: 2,
+      describeChange: (head, base) => `a waiter now sends ${head} commands per second instead of ${base}`,
+    },
+  },
+  // The order of the grants and the longest wait depend on a lock's random pauses, as the extra wait does.
+  waiterOvertaking: {
+    ...ofWaiters("overtakingShare"),
+    name: "waiters.overtaking",
+    label: "Grants that overtake a waiter",
+    unit: "share",
+    threshold: 0.5,
+    exact: { floor: 0.1 },
+  },
+  waiterLongestWait: {
+    ...ofWaiters("longestWaitMs"),
+    name: "waiters.longestWait",
+    label: "Longest wait for a hot key",
+    unit: "ms",
+    threshold: 2,
+    exact: { floor: 10, describeChange: (head, base) => `a waiter now waits up to ${head} ms instead of ${base} ms` },
+  },
+  leakedKeys: leakOf("keys", "key", "in Redis"),
+  leakedTimers: leakOf("timers", "timer", "running"),
+  leakedListeners: leakOf("listeners", "listener", "attached"),
+  leakedConnections: leakOf("connections", "connection", "open"),
+  leakedHeap: leakOf("heap", "byte", "on the heap"),
   knee: {
     type: "value",
     name: "knee",

@@ -56,6 +56,10 @@ test("a lock report lists each metric under the conditions in which it was measu
     "At saturation, with empty jobs and no faults",
     "Peak jobs/s",
     "change with the lock",
+    "In virtual time, the same on any machine",
+    "Commands of one waiter",
+    "Grants that overtake a waiter",
+    "Longest wait for a hot key",
   ]);
   expect(labelsOf(buildLockReport(meteredResult({ pauseErrors: 3 })).figures)).toContain("Failed acquires");
 });
