@@ -104,6 +104,8 @@ export function judgeConvergence(result: ConvergeResult, name?: string): Asserti
     return unknown(result, "a --zoo run tests Holdfast's own checks, and cannot show that a data type converges");
   if (result.properties?.some(isKnownViolation)) return judgeProperties(result, name);
   const broken = crdts.filter(({ failed }) => Object.keys(failed).length > 0);
+  const missed = result.assertions?.find(({ arm, state }) => state === "violated" && namesOf(crdts).includes(arm));
+  if (broken.length === 0 && missed) return no(result, `${missed.arm} missed a limit`, [missed.message]);
   // Failures of other data types do not count.
   if (broken.length === 0 && result.status === "failed") return yes(result, `${list(namesOf(crdts))} converged`);
   if (broken.length === 0) return passedUnlessCutShort(result, `${list(namesOf(crdts))} converged`);

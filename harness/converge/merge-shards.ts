@@ -97,6 +97,7 @@ function mergeCrdts(pieces: readonly ConvergeCrdt[]): ConvergeCrdt {
     failed: Object.fromEntries(Object.entries(failed).sort(([a], [b]) => (a < b ? -1 : 1))),
     failures: bestFirst(bestOfEachCause(pieces.flatMap((piece) => piece.failures)).map(({ failure }) => failure)),
     alwaysRefused: first.alwaysRefused?.filter((kind) => pieces.every((piece) => piece.alwaysRefused?.includes(kind))),
+    costs: pieces.find(({ costs }) => costs)?.costs,
     assumptions: pieces.find(({ assumptions }) => assumptions)?.assumptions,
     offers: first.offers && [...new Set(pieces.flatMap((piece) => piece.offers ?? []))],
     speeds: pieces.flatMap((piece) => piece.speeds ?? []),

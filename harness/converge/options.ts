@@ -16,6 +16,7 @@ import { formatDurationMs, UnitError } from "../core/config/units.ts";
 import { messageOf } from "../core/errors.ts";
 import { parseWrittenJson } from "../core/text-file.ts";
 import { MAX_DEFAULT_SEARCH_MS, MIN_SCHEDULES } from "../search/minimum-depth.ts";
+import { assertionParser } from "./assertions.ts";
 import { findRegionNameError } from "./region-names.ts";
 
 /** The allowed ranges of the numeric options of `harness converge`. */
@@ -113,6 +114,13 @@ export const convergeOptions = {
     type: integerParser(convergeBounds.ops),
     default: String(convergeDefaults.ops),
     summary: "Average number of events in a schedule",
+  }),
+  assert: listOption({
+    group: campaign,
+    type: assertionParser,
+    split: false,
+    examples: ["'state.bytes<10kB'", "'merge.growth<8'"],
+    summary: "Fail unless a cost of the replicas stays within this limit",
   }),
   copies: flag({
     group: campaign,

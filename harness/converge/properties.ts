@@ -6,7 +6,7 @@ import { decidePassedOrUntested, type PropertyEvidence } from "../verdict/eviden
 import { type MISSING_SITUATIONS, type PropertyKind, REQUIRED_EVIDENCE } from "../verdict/needs.ts";
 import type { Property } from "../verdict/property.ts";
 import type { Oracle } from "./oracles/oracle.ts";
-import { ORACLES } from "./oracles/registry.ts";
+import { APP_ORACLES, FUTURE_STAMP, ORACLES, QUADRATIC_STATE } from "./oracles/registry.ts";
 import { SITUATION_LABELS } from "./world/coverage.ts";
 import type { World } from "./world/world.ts";
 
@@ -137,6 +137,8 @@ const PROPERTIES: readonly ConvergeProperty[] = [
     oracles: ["INPUT-MUTATED", "REJECT-MUTATED"],
   },
   { name: "no crash", claim: "replicas: no crash", oracles: ["CRASH"] },
+  // Like determinism, this is reported only when violated, because not every state can be measured.
+  { name: "state size", claim: "replicas: no crash", oracles: ["QUADRATIC-STATE"], isOffered: () => false },
   // Determinism is reported only when violated, because only failed schedules are run twice.
   { name: "determinism", claim: "replicas: no crash", oracles: ["NOT-REPEATABLE"], isOffered: () => false },
 ];
@@ -153,6 +155,26 @@ export const offeredProperties = (world: World): string[] => [
   ...PROPERTIES.filter(({ isOffered }) => isOffered?.(world) ?? true).map(({ name }) => name),
   ...(world.adapter.oracles ?? []).map(({ name }) => name),
 ];
+
+/** The checks that run on both adapters and applications. */
+const SHARED_ORACLES: readonly string[] = ["CRASH", "NOT-REPEATABLE", "DIVERGED", "NO-QUIESCENCE"];
+
+/** Lists the built-in checks that could run on at least one of these CRDTs. */
+export function listApplicableOracles(crdts: readonly ConvergeCrdt[]): string[] {
+  const appliesTo = (
+    { failed, evidence = {}, offers = DEFAULT_PROPERTY_NAMES, costs }: ConvergeCrdt,
+    oracle: Oracle,
+  ) => {
+    if (oracle.name in failed || SHARED_ORACLES.includes(oracle.name)) return true;
+    if (oracle.name === QUADRATIC_STATE) return costs?.stateGrowth !== undefined;
+    if (oracle.name === FUTURE_STAMP) return "corrected clocks" in evidence;
+    if (oracle.name === "RESURRECTED" && "missed backlogs" in evidence) return true;
+    // An application without `losesNoUpdate` is still checked for lost updates that do not conflict.
+    const isOffered = oracle.name === "CONCURRENT-LOSS" || offers.includes(propertyOfOracle(oracle.name));
+    return isOffered && APP_ORACLES.includes(oracle) === "actions" in evidence;
+  };
+  return ORACLES.filter((oracle) => crdts.some((crdt) => appliesTo(crdt, oracle))).map(({ name }) => name);
+}
 
 /** The properties of a CRDT whose result does not say which apply. */
 const DEFAULT_PROPERTY_NAMES = PROPERTIES.filter(

@@ -153,6 +153,7 @@ function crdtRunOf(ref: CrdtRef, plan: PlanWithDefaults, report: CampaignReport)
       failed,
       failures,
       speeds: [...speeds],
+      costs: report.costs,
     },
     files,
     warnings: [

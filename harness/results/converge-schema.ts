@@ -2,7 +2,9 @@ import { z } from "zod";
 import { addCountsByName } from "../statistics/sums.ts";
 import { mergeCoverageEvidence } from "../verdict/evidence.ts";
 import { warningSchema } from "../verdict/warnings.ts";
+import { assertionResultSchema } from "./assertion-schema.ts";
 import { commonResultFields, sourceExcerptSchema } from "./common-schema.ts";
+import { replicaCostsSchema } from "./converge-costs.ts";
 import { mergedShardSchema } from "./shards.ts";
 
 /** A message between two regions, by its number within the schedule. */
@@ -243,6 +245,8 @@ export const convergeCrdtSchema = z.object({
   leftOut: z.array(z.string()).optional(),
   limits: z.array(convergeLimitSchema).optional(),
   agreement: agreementSchema.optional(),
+  /** Absent if the long run did not finish. `leftOut` then says why. */
+  costs: replicaCostsSchema.optional(),
   /**
    * Only in stored results whose replicas shared their modules: the verdict of a few schedules with separate modules,
    * if it differed.
@@ -307,6 +311,8 @@ export const convergeResultSchema = z.object({
       example: convergeFailureSchema.optional(),
     })
     .optional(),
+  /** The limits of `--assert`, for each data type. Each is also a property. */
+  assertions: z.array(assertionResultSchema).optional(),
   warnings: z.array(warningSchema),
   /** The shards from which this result was merged, if the run was distributed. */
   shards: z.array(mergedShardSchema).optional(),

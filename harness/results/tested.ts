@@ -222,11 +222,11 @@ function readLock(result: LockResult | ExploreResult): FindingsAndCoverage {
 }
 
 /** A missed limit of `--assert` is no finding. It cannot be accepted, because the user can change the limit. */
-function listLockFindings(result: LockResult): IdentifiedFinding[] {
-  return keyByClass(result)
-    .filter(({ property }) => !result.assertions?.some(({ text }) => text === property))
-    .map((found) => withSize(found, result));
-}
+const keyWithoutLimits = (result: LockResult | ConvergeResult): IdentifiedFinding[] =>
+  keyByClass(result).filter(({ property }) => !result.assertions?.some(({ text }) => text === property));
+
+const listLockFindings = (result: LockResult): IdentifiedFinding[] =>
+  keyWithoutLimits(result).map((found) => withSize(found, result));
 
 /**
  * Adds the number of affected jobs to a lock finding: lost jobs for lost work, and duplicates for every other defect.
@@ -256,7 +256,7 @@ function readConverge(result: ConvergeResult): FindingsAndCoverage {
   return {
     command: "converge",
     subjects: listArms(result),
-    found: keyByClass(result).flatMap((found) => {
+    found: keyWithoutLimits(result).flatMap((found) => {
       const { failures = [] } = result.crdts.find(({ name }) => name === found.subject) ?? {};
       const own = failures.filter((failure) => isOfOracle(found, failure));
       return own.length === 0 ? found : own.map((failure) => withFailure(found, failure));

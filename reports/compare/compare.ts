@@ -34,6 +34,7 @@ import {
   matchBaseAndHeadMetrics,
   pairBaseAndHeadLocks,
 } from "./losses.ts";
+import { compareReplicaCosts, listCostsNotCompared } from "./replica-costs.ts";
 import { differInWarmUp } from "./round-timings.ts";
 import { applyLockRules } from "./rules.ts";
 import { warnOfUnequalSearchCoverage } from "./searches.ts";
@@ -78,6 +79,7 @@ export function compareResults(
     ...pairBaseAndHeadLocks(base, head).flatMap((sides) =>
       applyLockRules(sides, options.thresholds, { isTiming: false }),
     ),
+    ...compareReplicaCosts(base, head, options.thresholds),
     // Virtual time can show that a lock waits longer, but not that it is as fast as before.
     ...timings.filter(({ verdict }) => !lacksRedis || (simulated && verdict === "regressed")),
   ];
@@ -91,6 +93,7 @@ export function compareResults(
       ? []
       : [...listReducedEffort(base, head), ...listSubjectsNotTested(base, head)]),
     ...listBenchmarksMissingInHead(base, head),
+    ...(options.force ? [] : listCostsNotCompared(base, head)),
     ...listThresholdsNotJudged(metrics, options),
     ...listMetricsMissingInHead(matches, base, head),
     ...(base.kind === "lock" && head.kind === "lock"

@@ -2,8 +2,10 @@
 import type { ConvergeResult } from "../../harness/results/converge-schema.ts";
 import type { ReportTable, TerminalSummary } from "../document.ts";
 import { escapeAndTruncate, formatNumber, plural } from "../format.ts";
+import { assertionTable, isDecidedByAssertions } from "../summary/assertions.ts";
 import { describeExhaustiveCoverage } from "../summary/converge.ts";
 import { propertyTableOf } from "../summary/properties.ts";
+import { costTable, describeIdleLoops } from "./converge-costs.ts";
 
 const MAX_ROWS = 6;
 /**
@@ -24,7 +26,10 @@ export function summariseConvergence(result: ConvergeResult): TerminalSummary | 
   );
   return {
     figures: [{ table: baselineTable(result) ?? typeTable(result) }],
+    groups: [costTable(result), assertionTable(result)].flatMap((table) => (table ? [[{ table }]] : [])),
+    isForEveryVerdict: isDecidedByAssertions(result),
     notes: [
+      ...describeIdleLoops(result),
       ...(result.crdts.length === 1 ? describeExhaustiveCoverage(result) : []),
       ...listBriefly("Not guaranteed", limits),
       ...listBriefly("Not tested", [

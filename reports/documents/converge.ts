@@ -1,10 +1,12 @@
 import type { ConvergeCrdt, ConvergeResult } from "../../harness/results/converge-schema.ts";
 import { addCountsByName } from "../../harness/statistics/sums.ts";
 import { anchorOfCounterexample, describeCounterexample } from "../defects/converge.ts";
+import { listDefects } from "../defects/list.ts";
 import type { ReportBlock, ReportDocument, ReportSection, ReportTable, TableCell } from "../document.ts";
 import { escapeAndTruncate, formatDuration, formatNumber, MISSING_VALUE_DASH, plural } from "../format.ts";
 import { countBarChart } from "../html/charts/bars.ts";
 import { drawSpaceTime } from "../html/charts/space-time.ts";
+import { assertionTable } from "../summary/assertions.ts";
 import {
   crdtVerdict,
   describeConvergenceTimes,
@@ -16,6 +18,7 @@ import {
   formatFailedOracleCounts,
   regionIdsOf,
 } from "../summary/converge.ts";
+import { costSections } from "./converge-costs.ts";
 import { summariseConvergence } from "./converge-summary.ts";
 
 /** The report of `harness converge`: what ran, the counterexamples, and what the schedules contained. */
@@ -30,6 +33,7 @@ export function buildConvergeReport(result: ConvergeResult): ReportDocument {
     kind: "convergence report",
     setting: describeConvergeSetup(result),
     evidence: [],
+    overview: assertionTable(result),
     terminalSummary: summariseConvergence(result),
     sections: [
       ...baselineSections(result),
@@ -42,18 +46,32 @@ export function buildConvergeReport(result: ConvergeResult): ReportDocument {
           { list: describeWriteWaits(result) },
         ],
       },
+      ...costSections(result),
       ...agreementSections(result),
       {
         id: "examples",
         title: "Counterexamples",
+        notInTerminal: detected.length === 0,
         blocks:
           detected.length === 0
-            ? []
+            ? linkCounterexamples(result)
             : [{ details: "How the deliberately broken data types were detected", blocks: [{ defects: detected }] }],
       },
       { id: "coverage", title: "Coverage", blocks: coverage(result) },
     ],
   };
+}
+
+function linkCounterexamples(result: ConvergeResult): ReportBlock[] {
+  const rows = listDefects(result).flatMap(({ number, title, subject, steps, types = [] }): TableCell[][] => {
+    const crdt = result.crdts.find(({ name }) => name === subject) ?? result.crdts[0];
+    if (!crdt || !types[0]) return [];
+    const link = { text: `${number}) ${escapeAndTruncate(title, 200)}`, href: `defect-${number}` };
+    const failed = `${formatNumber(types[0].count)} of ${formatNumber(crdt.schedules)}`;
+    return [[link, escapeAndTruncate(crdt.name, 60), formatNumber(steps.length), failed]];
+  });
+  const head = ["Defect", "Data type", "Steps", "Schedules that failed this check"];
+  return rows.length === 0 ? [] : [{ table: { head, align: ["text", "left", "right", "right"], rows } }];
 }
 
 function agreementSections(result: ConvergeResult): ReportSection[] {
@@ -147,7 +165,7 @@ function verdictCell(crdt: ConvergeCrdt): TableCell {
 
 const maxCharts = 6;
 
-type Counted = Pick<ConvergeCrdt, "name" | "sometimes" | "histogram">;
+type Counted = Pick<ConvergeCrdt, "name" | "sometimes" | "histogram" | "evidence">;
 
 function coverage(result: ConvergeResult): ReportBlock[] {
   const { crdts, oracles } = result;
@@ -172,9 +190,12 @@ function coverage(result: ConvergeResult): ReportBlock[] {
 }
 
 /** Coverage charts for the HTML report. Other formats list only the situations that never occurred. */
-function countsOf({ name, sometimes, histogram }: Counted, index: number): ReportBlock[] {
+function countsOf({ name, sometimes, histogram, evidence }: Counted, index: number): ReportBlock[] {
   const met = Object.entries(sometimes);
-  const kinds = Object.entries(histogram).map(([kind, count]) => [kindWords[kind] ?? kind, count] as const);
+  const isPossible = ([kind]: [string, number]) => !(evidence?.actions && ADAPTER_EVENTS.includes(kind));
+  const kinds = Object.entries(histogram)
+    .filter(isPossible)
+    .map(([kind, count]) => [kindWords[kind] ?? kind, count] as const);
   const block = (
     id: string,
     title: string,
@@ -193,6 +214,9 @@ function countsOf({ name, sometimes, histogram }: Counted, index: number): Repor
     ),
   ];
 }
+
+/** An application does these itself, if at all, so Holdfast cannot count them. */
+const ADAPTER_EVENTS = ["amnesia", "collect", "forward", "copy"];
 
 const kindWords: Readonly<Record<string, string>> = {
   operation: "an operation of the data type",

@@ -1,6 +1,7 @@
-// The limits of `--assert` in a lock report.
+// The limits of `--assert` in a report.
 
 import type { AssertionResult } from "../../harness/results/assertion-schema.ts";
+import type { ConvergeResult } from "../../harness/results/converge-schema.ts";
 import { formatAssertedValue, formatLimit } from "../../harness/results/figures/judged-assertion.ts";
 import type { LockResult } from "../../harness/results/lock-schema.ts";
 import type { ReportTable } from "../document.ts";
@@ -30,7 +31,7 @@ export function assertionTable({ assertions = [] }: Pick<LockResult, "assertions
 }
 
 /** Whether only limits keep a run from passing. Their messages are then the verdict's reason, and its headline. */
-export function isDecidedByAssertions({ status, statusReason, assertions = [] }: LockResult): boolean {
+export function isDecidedByAssertions({ status, statusReason, assertions = [] }: LockResult | ConvergeResult): boolean {
   const isDeciding = ({ state, message }: AssertionResult): boolean =>
     state !== "held" && statusReason.includes(message);
   return (status === "failed" || status === "unknown") && assertions.some(isDeciding);

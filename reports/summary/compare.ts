@@ -68,7 +68,7 @@ export function compareHeadline(result: CompareResult): string {
 /** Whether the leading row is about speed, and not about failures or leaks. */
 const isOfSpeed = ([first]: readonly ComparisonRow[]): boolean =>
   first?.metric !== undefined &&
-  (first.metric.unit !== "" || /roundTrips|cycles/.test(first.metric.metric)) &&
+  (!["", "bytes"].includes(first.metric.unit) || /roundTrips|cycles/.test(first.metric.metric)) &&
   first.metric.rule !== "count";
 
 /** Describes the leading row. The table has the others. */

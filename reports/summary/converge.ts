@@ -18,6 +18,7 @@ import {
   joinWithAnd,
   plural,
 } from "../format.ts";
+import { isDecidedByAssertions } from "./assertions.ts";
 
 type CrdtVerdict = "held" | "broke" | "killed" | "survived";
 
@@ -33,6 +34,7 @@ export function crdtVerdict({ failures, failed, mutant }: ConvergeCrdt): CrdtVer
 /** The one-line verdict of a `harness converge` report. */
 export function convergeHeadline(result: ConvergeResult): string {
   if (result.status === "interrupted") return interruptedHeadline;
+  if (isDecidedByAssertions(result)) return escapeAndTruncate(result.statusReason, 1000);
   const mutants = result.crdts.filter(({ mutant }) => mutant !== undefined);
   const others = result.crdts.filter(({ mutant }) => mutant === undefined);
   const sentences: string[] = [];

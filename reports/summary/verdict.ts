@@ -1,6 +1,6 @@
 import { isOnlyStepped } from "../../harness/results/app-schema.ts";
 import type { Result } from "../../harness/results/result-schema.ts";
-import { formatDefectTitle } from "../defects/defect.ts";
+import { type Defect, formatDefectTitle } from "../defects/defect.ts";
 import { listDefects } from "../defects/list.ts";
 import type { VerdictWording } from "../document.ts";
 import { appHeadline } from "../documents/app.ts";
@@ -8,6 +8,7 @@ import { benchHeadline } from "../documents/bench.ts";
 import { exploreHeadline } from "../documents/explore.ts";
 import { simulationVerdict } from "../documents/simulation.ts";
 import { escapeAndTruncate, formatInstant, plural } from "../format.ts";
+import { isDecidedByAssertions } from "./assertions.ts";
 import { comparisonVerdict } from "./compare.ts";
 import { convergeHeadline, describeFailedSchedules } from "./converge.ts";
 import { describeFailedLocks, lockRunHeadline as lockHeadline, lockVerdictReason } from "./lock.ts";
@@ -36,12 +37,18 @@ function speakOfFindings(result: Result): VerdictWording {
   const defects = listDefects(result);
   const hasKnown = result.known?.some(({ outcome }) => outcome === "occurred") ?? false;
   if (defects[0]) {
-    const title = formatDefectTitle({ ...defects[0], number: defects.length > 1 ? 1 : undefined });
+    const title = formatDefectTitle({ ...defects[0], ...labelFirstDefect(result, defects) });
     const reason = summarizeDefects(result, plural(defects.length, hasKnown ? "new defect" : "defect"), hasKnown);
     return { word: undefined, headline: `${escapeAndTruncate(title, 600)}.`, reason };
   }
   if (!hasKnown || result.kind === "simulation" || result.status === "interrupted") return speakByKind(result);
   return { word: undefined, headline: escapeAndTruncate(result.statusReason, 1000), reason: undefined };
+}
+
+/** The headline of `converge` begins with the data type. Its table of counterexamples has the numbers. */
+function labelFirstDefect(result: Result, defects: readonly Defect[]): Pick<Defect, "number" | "subject"> {
+  if (result.kind !== "converge") return { number: defects.length > 1 ? 1 : undefined };
+  return { number: undefined, subject: defects[0]!.subject ?? result.crdts[0]?.name };
 }
 
 /** @param count such as `2 defects` */
@@ -83,7 +90,7 @@ function speakByKind(result: Result): VerdictWording {
       return {
         word: undefined,
         headline: convergeHeadline(result),
-        reason: saysMore(result) ? `${reason}${next}` : undefined,
+        reason: saysMore(result) && !isDecidedByAssertions(result) ? `${reason}${next}` : undefined,
       };
     }
     case "matrix": {

@@ -124,6 +124,7 @@ const SAMPLES: Record<string, Record<string, [values: string[], requires?: Sampl
   compare: { settle: [["test"]], pairs: [["3"]], round: [["1s"]], seed: [["2"]] },
   converge: {
     crdtArgs: [['{"width":2}'], { crdt: "document" }],
+    assert: [["state.bytes<1MB"]],
     regions: [["2"]],
     zoo: [["true"], { crdt: "" }],
     ops: [["1"]],

@@ -5,6 +5,7 @@ import { DEFAULT_SHARDS } from "../../agents/options.ts";
 import { GENERATOR } from "../../converge/generator.ts";
 import { convergeDefaults } from "../../converge/options.ts";
 import type { ConvergePlan, CrdtRef } from "../../converge/plan.ts";
+import { LONG_RUN_INDEX } from "../../converge/schedule/schedule.ts";
 import {
   flagName,
   type OptionOrigin,
@@ -58,6 +59,7 @@ export async function makeConvergeRequest(
     stepDeadlineMs: values.stepDeadline,
     seed,
     generator: GENERATOR,
+    assertions: values.assert.length > 0 ? [...new Set(values.assert.map(({ text }) => text))] : undefined,
     copies: values.copies || undefined,
     overlap: values.overlap || undefined,
     threads: values.threads ?? convergeDefaults.threads,
@@ -98,18 +100,24 @@ export async function makeConvergeRequest(
 
 const CRDT_FLAG: OptionOrigin = { kind: "flag", detail: "--crdt" };
 /** Removes the options that select and distribute schedules from the command that reruns a single schedule. */
-const WITHOUT_CAMPAIGN_OPTIONS = { schedules: undefined, time: undefined, shard: undefined, threads: undefined };
+const WITHOUT_CAMPAIGN_OPTIONS = {
+  schedules: undefined,
+  time: undefined,
+  shard: undefined,
+  threads: undefined,
+  assert: undefined,
+};
 
 /**
  * The options that each option resets in lower-precedence sources. For example, `--schedules` resets the configuration
  * file's `time`.
  */
 const OVERRIDES: OptionOverrideRules<typeof convergeOptionTable> = {
-  index: ["schedules", "time", "shard", "agents"],
+  index: ["schedules", "time", "shard", "agents", "assert"],
   schedules: ["time"],
   time: ["schedules"],
-  exhaustive: ["zoo", "ops", "schedules", "index", "shard", "copies", "overlap"],
-  zoo: ["exhaustive", "crdt", "shard"],
+  exhaustive: ["zoo", "ops", "schedules", "index", "shard", "copies", "overlap", "assert"],
+  zoo: ["exhaustive", "crdt", "shard", "assert"],
   agents: ["time", "threads", "journal", "shard", "index"],
 };
 
@@ -180,7 +188,7 @@ function refuseImpossible(values: ConvergeValues, origins: Readonly<Record<strin
         ? `--${key === "symmetry" ? "no-symmetry" : key} requires --exhaustive.`
         : undefined,
     ),
-    ...(["ops", "schedules", "index", "shard", "copies", "overlap"] as const).map((key) =>
+    ...(["ops", "schedules", "index", "shard", "copies", "overlap", "assert"] as const).map((key) =>
       exhaustive && isGiven(key)
         ? `--${key} applies only to random schedules: remove it, or remove --exhaustive.`
         : undefined,
@@ -196,6 +204,9 @@ function refuseImpossible(values: ConvergeValues, origins: Readonly<Record<strin
       : undefined,
     index !== undefined && (isGiven("schedules") || isGiven("time"))
       ? "--index runs a single schedule: remove --schedules and --time."
+      : undefined,
+    isGiven("assert") && (zoo || (index !== undefined && index !== LONG_RUN_INDEX))
+      ? `--assert needs the long run, which ${zoo ? "--zoo" : "--index"} omits: remove one of the two options.`
       : undefined,
     isGiven("shard") && zoo
       ? "--zoo stops at the first schedule that detects each bug, so it cannot be sharded: remove --shard."

@@ -1,12 +1,14 @@
 import { dirname, join, relative } from "node:path";
 import { type AnsweredShard, describeAnswered } from "../../agents/campaign.ts";
 import { type ShardAnswer, type ShardOrder, shardAnswerSchema } from "../../converge/agent-shards.ts";
+import { judgeAssertions } from "../../converge/assertions.ts";
 import { compareWithBaseline } from "../../converge/baseline.ts";
 import type { ConvergeProgress, ConvergeRun, CrdtRun } from "../../converge/crdt-run.ts";
 import { GENERATOR, warnOfOtherGenerator } from "../../converge/generator.ts";
 import { mergeRuns } from "../../converge/merge-shards.ts";
-import { NOT_REPEATABLE, ORACLES } from "../../converge/oracles/registry.ts";
+import { NOT_REPEATABLE } from "../../converge/oracles/registry.ts";
 import { applyPlanDefaults, type ConvergePlan, type CrdtRef } from "../../converge/plan.ts";
+import { listApplicableOracles } from "../../converge/properties.ts";
 import { contentOf, counterexampleText, placeReplayFile } from "../../converge/replay-file.ts";
 import { runConverge } from "../../converge/run-converge.ts";
 import { findingsOf } from "../../converge/verdict.ts";
@@ -14,6 +16,7 @@ import { formatReplayCommand } from "../../core/config/rerun-command.ts";
 import { makeFolders, withStorageErrors } from "../../core/storage-error.ts";
 import { startTaggingChildProcesses } from "../../core/supervisor/process-identity.ts";
 import type { ConvergeCrdt, ConvergeResult } from "../../results/converge-schema.ts";
+import { withAssertionResults } from "../../results/figures/judged-assertion.ts";
 import type { RunFolder } from "../../results/store.ts";
 import { sum } from "../../statistics/sums.ts";
 import { distributeShardsToRemoteAgents, type RemoteAgentOptions } from "../ask-agents.ts";
@@ -127,7 +130,13 @@ export function buildConvergeResult(
     writeCounterexamples(run.folder, found, plan.crdts);
     if (emitTest !== undefined) io.stderr(writeRegressionTests(emitTest, found, plan.crdts, io.cwd));
   });
-  return resultOf(request, found, run, io);
+  const result = resultOf(request, found, run, io);
+  // Only the first shard has the long run.
+  if (!plan.assertions || !result.properties || (plan.shard?.index ?? 0) > 0) return result;
+  return withAssertionResults(
+    { ...result, properties: result.properties },
+    judgeAssertions(plan.assertions, found.crdts),
+  );
 }
 
 function resultOf(request: ConvergeRequest, found: ConvergeRun, run: Run<"converge">, io: CommandIo): ConvergeResult {
@@ -150,7 +159,7 @@ function resultOf(request: ConvergeRequest, found: ConvergeRun, run: Run<"conver
     findings: findingsOf(found),
     mode,
     threads,
-    oracles: ORACLES.map(({ name }) => name),
+    oracles: listApplicableOracles(found.crdts),
     crdts: found.crdts.map((crdt) => withRerunCommands(withSourceExcerpts(crdt, io.cwd), request, run.folder, io)),
     warnings: [...warnOfOtherGenerator(plan.generator), ...warnings],
   };

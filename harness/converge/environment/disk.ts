@@ -1,6 +1,7 @@
 // The storage of one device. It is in memory, and survives the device's restarts.
 
 import { Cookie, CookieJar } from "tough-cookie";
+import { tryParseJson } from "../../core/try-or.ts";
 import type { FileSpace } from "../../simulation/virtual/files.ts";
 import { HttpCache } from "./http-cache.ts";
 import { loadIndexedDb } from "./indexed-db.ts";
@@ -8,7 +9,19 @@ import { loadIndexedDb } from "./indexed-db.ts";
 /** The internals of fake-indexeddb, which has no public way to end a page's connections. */
 interface RawDatabase {
   connections: unknown[];
+  rawObjectStores: Map<string, { records: { values(): Iterable<{ key: unknown; value: unknown }> } }>;
   transactions: { _state: string; _rollbackLog: (() => void)[] }[];
+}
+
+/** What `node:sqlite` and better-sqlite3 have in common. */
+interface SqliteDatabase {
+  prepare(sql: string): { all(): Record<string, unknown>[] };
+}
+
+function readRows(database: SqliteDatabase): unknown[] {
+  const tables = database.prepare("SELECT name FROM sqlite_master WHERE type = 'table'").all();
+  const read = (name: string) => database.prepare(`SELECT * FROM "${name.replaceAll('"', '""')}"`).all();
+  return tables.flatMap(({ name }) => read(String(name)).map(Object.values));
 }
 
 const createFactory = (): object => new (loadIndexedDb().IDBFactory)();
@@ -30,6 +43,17 @@ export class Disk {
     return [this.localStorage, this.files.changed, this.sqliteDatabases, this.rawDatabases].every(
       ({ size }) => size === 0,
     );
+  }
+
+  /** Lists the entries of `localStorage`, the records of IndexedDB and the rows of SQLite's files. */
+  readData(): unknown[] {
+    const stores = [...this.rawDatabases.values()].flatMap(({ rawObjectStores }) => [...rawObjectStores.values()]);
+    return [
+      // Most values are JSON, whose quotes would otherwise be escaped and count twice.
+      ...Array.from(this.localStorage, ([key, text]) => [key, tryParseJson(text) ?? text]),
+      ...stores.flatMap(({ records }) => Array.from(records.values(), ({ key, value }) => [key, value])),
+      ...[...this.sqliteDatabases.values()].flatMap((database) => readRows(database as SqliteDatabase)),
+    ];
   }
 
   /**

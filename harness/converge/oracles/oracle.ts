@@ -27,7 +27,7 @@ export type AppOracleName =
   | "REST-CHECK";
 
 export interface Oracle {
-  name: OracleName | AppOracleName;
+  name: OracleName | AppOracleName | "QUADRATIC-STATE";
   /** A short description that fits every failure of this check. Report headings print it after the CRDT's name. */
   title: string;
   tier: Tier;

@@ -20,6 +20,8 @@ export const NOT_REPEATABLE = "NOT-REPEATABLE";
 /** The failure code for a replica that still rejects a message in the final, fault-free sync. */
 export const REFUSED = "REFUSED";
 
+export const QUADRATIC_STATE = "QUADRATIC-STATE";
+
 const RUNNER_ORACLES: readonly Oracle[] = [
   {
     name: NOT_REPEATABLE,
@@ -96,6 +98,13 @@ const RUNNER_ORACLES: readonly Oracle[] = [
     tier: "step",
     summary: "Two replicas both accepted a registration of the same unique key",
   },
+  {
+    name: QUADRATIC_STATE,
+    title: "the state grows with the square of the history",
+    tier: "end",
+    summary:
+      "In the long run, each doubling of the actions more than triples the state, although the view stays as small",
+  },
 ];
 
 /** The `about` of a LATER-WRITE-LOST failure in which an inserted value is kept, but lands in the wrong place. */
@@ -103,7 +112,7 @@ export const WRONG_POSITION = "an item in the wrong place";
 
 export const FUTURE_STAMP = "FUTURE-STAMP";
 
-const APP_ORACLES: readonly Oracle[] = [
+export const APP_ORACLES: readonly Oracle[] = [
   {
     name: "VIEW-CHECK",
     title: "a view failed its check",

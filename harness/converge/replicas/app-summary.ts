@@ -47,6 +47,7 @@ export function summarizeAppForReport({ adapter, hasServer, capabilities }: Worl
     sometimes: sometimes.filter((key) => key !== false),
     leftOut: leftOut.filter((text) => typeof text === "string"),
     closingSchedules: closingSchedules.filter((name) => name !== false),
+    forbidsBacklog: maxBacklog === 0,
     switchedOff: [],
     ...describeMissingApis(profile?.missingApis ?? []),
   };

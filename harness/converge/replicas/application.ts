@@ -22,6 +22,17 @@ export interface StateTransfer {
   merge(app: unknown, state: unknown): unknown;
   /** True if the state is in a library's binary format. Counterexamples then show the sender's view instead. */
   isOpaque: boolean;
+  library?: LibraryEncoders;
+}
+
+/** How an application would store and send a library's document. The long run counts these bytes. */
+export interface LibraryEncoders {
+  save(app: unknown): unknown;
+  /** The name of the library's function behind `save`, for reports. */
+  savedAs: string;
+  version(app: unknown): unknown;
+  /** Returns only the changes that a receiver with this version lacks. */
+  read(app: unknown, since: unknown): unknown;
 }
 
 export interface Application {

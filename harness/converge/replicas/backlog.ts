@@ -6,6 +6,7 @@ import { HEARTBEAT } from "../world/heartbeat.ts";
 import { whileOffline } from "./absence.ts";
 import { SHORTEST_ABSENCE_MS } from "./absence-length.ts";
 import type { Application } from "./application.ts";
+import { listWrittenValues } from "./copy.ts";
 import type { ScheduleExecution } from "./execution.ts";
 import { deliverPendingMessages, syncUntilDeadline } from "./full-sync.ts";
 import { MAX_BASELINE_ACTIONS } from "./history.ts";
@@ -37,11 +38,18 @@ export async function performBacklog(execution: ScheduleExecution, step: Backlog
   stepLog?.addStep("cut", offline.index, `${offline.id} goes offline`);
   execution.used.add("missed backlog");
   execution.singleWriter.disable();
+  const writer = execution.find(step.region);
+  const listValues = () => new Set(listWrittenValues(writer.view));
   await whileOffline(execution, offline, async () => {
+    const before = listValues();
     await repeatAction(execution, step);
+    const goneAtOnce = before.difference(listValues());
     stepLog?.beginExchange("the others sync");
     const deadlineNs = time.nowNs + PARTITION_NS;
     for (let sync = 0; sync < SYNCS_DURING_PARTITION; sync++) await syncUntilDeadline(execution, deadlineNs);
+    // Some applications show a removal only after a sync.
+    const gone = goneAtOnce.union(before.difference(listValues()));
+    if (!application.definition.syncChangesView) execution.removedValues = gone;
   });
   if (stepLog) stepLog.isExchanging = false;
   stepLog?.addStep("heal", offline.index, `${offline.id} is back, and has not synced yet`);

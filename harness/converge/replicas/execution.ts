@@ -95,6 +95,10 @@ export class ScheduleExecution {
   deadline: { atMs: number; wasMissed: boolean } | undefined;
   /** True during a large backlog, in which the views are not read. */
   skipsViews = false;
+  /** True if a library's document sends only what its receiver lacks. Such a message is useless to a replica that has restarted since. */
+  sendsOnlyNews = false;
+  /** The unique values that a backlog removed while a replica was offline. They must not come back. */
+  removedValues: ReadonlySet<string> = new Set();
   private readonly role: "judged" | "baseline";
   /** The earliest time to which any replica's wall clock has been set, including by injected clock jumps. */
   private earliestMs: number;
@@ -297,8 +301,9 @@ export class ScheduleExecution {
       return await this.settle();
     }
     devices.stepLog?.addStep("send", device.index, `${device.id} sends m${this.world.mail.count} to ${peer.id}`);
-    const since = transfer.version && (await this.read(peer, () => transfer.version!(peer.app)));
-    const body = await this.read(device, () => transfer.read(device.app, since));
+    const encoders = (this.sendsOnlyNews && transfer.library) || transfer;
+    const since = encoders.version && (await this.read(peer, () => encoders.version!(peer.app)));
+    const body = await this.read(device, () => encoders.read(device.app, since));
     devices.post(device.index, peer.index, { kind: "state", body, shown: device.view });
     return true;
   }

@@ -3,7 +3,7 @@
 
 import { fingerprint, same, show, showBeside } from "../values.ts";
 import type { RecordedStep } from "../world/recorded-steps.ts";
-import { copyView, listKeysAndPrimitives, maxCollectionSize } from "./copy.ts";
+import { copyView, listKeysAndPrimitives, listWrittenValues, maxCollectionSize } from "./copy.ts";
 import type { Device } from "./device.ts";
 import { ABORT_SCHEDULE_ERROR, getReplicaId } from "./devices.ts";
 import { confirmDriftGuards, ruleOutOtherCause } from "./drift-guard.ts";
@@ -90,6 +90,7 @@ export async function checkFinalState(execution: ScheduleExecution): Promise<voi
     await confirmDriftGuards(execution);
   }
   failIfViewsDiffer(execution, "DIVERGED");
+  failIfRemovalIsUndone(execution);
   const { agreedAt = { rounds: 0, wallMs: healedAtMs } } = exchange;
   if (hadDiffered) world.coverage.noteAgreement(agreedAt.rounds, Math.max(0, agreedAt.wallMs - healedAtMs));
   // Check that a newly added replica catches up. Skip this if it cannot, because there is no `sync` or server, and
@@ -109,6 +110,16 @@ export async function checkFinalState(execution: ScheduleExecution): Promise<voi
   // restore.
   if (application.definition.checkAtRest && !execution.used.has("restore")) await runUserFinalCheck(execution);
   await confirmDriftGuards(execution);
+}
+
+function failIfRemovalIsUndone(execution: ScheduleExecution): void {
+  const { removedValues, devices, world } = execution;
+  const { view, index } = devices.replicas[0]!;
+  const back = removedValues.size === 0 ? [] : listWrittenValues(view).filter((value) => removedValues.has(value));
+  if (back.length === 0) return;
+  execution.isIdle = true;
+  world.fail("RESURRECTED", index, "what was removed stays removed", `all replicas show ${show(back[0])} again`);
+  throw ABORT_SCHEDULE_ERROR;
 }
 
 async function runUserFinalCheck({ devices, world, history }: ScheduleExecution): Promise<void> {
@@ -179,6 +190,19 @@ export async function syncDespiteRefusals(execution: ScheduleExecution, deadline
     if (deadlineNs === undefined) execution.moveClocks(FIRST_BACKOFF_MS * 2 ** retry);
   }
   return false;
+}
+
+/** Runs one round of sync among the replicas that are online. It stops waiting for timers once a change has reached all. */
+export async function runSyncRound(execution: ScheduleExecution, deadlineNs: number | undefined): Promise<void> {
+  const { changes, devices } = execution;
+  const isDone = () => execution.changes > changes && viewsAgree(devices.onlineReplicas);
+  await new FullSync(execution, "midway", deadlineNs).tryRound(isDone);
+}
+
+/** Syncs with the patience of the final exchange. @throws ABORT_SCHEDULE_ERROR if the replicas never agree */
+export async function syncAsAtTheEnd(execution: ScheduleExecution): Promise<void> {
+  await new FullSync(execution).runUntilIdle();
+  failIfViewsDiffer(execution, "DIVERGED");
 }
 
 /** Delivers the messages between the replicas that are online, and the replies to them. */
@@ -312,6 +336,16 @@ class FullSync {
       return false;
     }
     return viewsAgree(replicas);
+  }
+
+  async tryRound(isDone: () => boolean): Promise<void> {
+    this.isDone = isDone;
+    try {
+      await this.deliverAll();
+      await this.runRound();
+    } catch (error) {
+      if (error !== NEVER_IDLE_ERROR) throw error;
+    }
   }
 
   async runUntilIdle(): Promise<void> {
@@ -479,7 +513,8 @@ class FullSync {
         this.failAsNeverIdle(`${count} messages have arrived, and each triggers another`);
       const { body, request } = network.open(message);
       const before = seen.size + execution.changes;
-      if (!application.transfer?.isOpaque)
+      // Hashing a large message is slow. Only requests and the final exchange need to recognize a repeated one.
+      if (!application.transfer?.isOpaque && (request || this.when === "at the end"))
         seen.add(
           fingerprint([
             mail.from[message],

@@ -80,7 +80,7 @@ export interface ReplicaRuntime {
    */
   readonly isDevice: boolean;
   /** The storage that survives a restart. */
-  readonly disk: { readonly isEmpty: boolean; readonly files: FileSpace };
+  readonly disk: { readonly isEmpty: boolean; readonly files: FileSpace; readData(): unknown[] };
 }
 
 /** A browser API that the application has used, but that devices do not have. */

@@ -41,6 +41,9 @@ type DocumentGetter = (app: unknown) => unknown;
 
 function createYjsTransfer(find: DocumentGetter, Y: typeof import("yjs")): StateTransfer {
   type Doc = InstanceType<typeof Y.Doc>;
+  const version = (app: unknown) => andThen<Doc>(find(app), Y.encodeStateVector);
+  const read = (app: unknown, since?: unknown) =>
+    andThen<Doc>(find(app), (doc) => Y.encodeStateAsUpdate(doc, since as Uint8Array));
   return {
     member: "yjs",
     displayName: "Yjs update",
@@ -54,8 +57,9 @@ function createYjsTransfer(find: DocumentGetter, Y: typeof import("yjs")): State
             : "`yjs` must return the Y.Doc of the application",
         );
       }),
-    version: (app) => andThen<Doc>(find(app), Y.encodeStateVector),
-    read: (app, since) => andThen<Doc>(find(app), (doc) => Y.encodeStateAsUpdate(doc, since as Uint8Array)),
+    version,
+    read,
+    library: { save: read, savedAs: "Y.encodeStateAsUpdate()", version, read },
     // Apply the update with the origin "remote", as Yjs providers do, so that it stays out of the local undo history.
     merge: (app, update) => andThen<Doc>(find(app), (doc) => Y.applyUpdate(doc, update as Uint8Array, "remote")),
   };
@@ -73,6 +77,13 @@ function createLoroTransfer(find: DocumentGetter): StateTransfer {
       }),
     read: (app) => andThen<Doc>(find(app), (doc) => doc.export({ mode: "update" })),
     merge: (app, update) => andThen<Doc>(find(app), (doc) => doc.import(update as Uint8Array)),
+    library: {
+      save: (app) => andThen<Doc>(find(app), (doc) => doc.export({ mode: "snapshot" })),
+      savedAs: "a Loro snapshot",
+      version: (app) => andThen<Doc>(find(app), (doc) => doc.oplogVersion()),
+      read: (app, from) =>
+        andThen<Doc>(find(app), (doc) => doc.export({ mode: "update", from: from as ReturnType<Doc["oplogVersion"]> })),
+    },
   };
 }
 
@@ -103,12 +114,30 @@ function createAutomergeTransfer(
 ): StateTransfer {
   const use = (app: unknown, work: (handle: AutomergeHandle) => unknown) =>
     andThen(find(app), (found) => work(findAutomergeHandle(app, found)));
+  const readDoc = (app: unknown, read: (doc: object) => unknown) => use(app, (handle) => andThen(handle.doc(), read));
+  // Heads that the sender has never seen tell it nothing, so a version lists the receiver's earlier heads too.
+  const pastHeads = new WeakMap<object, string[][]>();
   return {
     member: "automerge",
     displayName: "Automerge document",
     isOpaque: true,
     prepare: (app) => use(app, () => {}),
-    read: (app) => use(app, (handle) => andThen<object>(handle.doc(), automerge.getAllChanges)),
+    read: (app) => readDoc(app, automerge.getAllChanges),
+    library: {
+      save: (app) => readDoc(app, automerge.save),
+      savedAs: "Automerge.save()",
+      version: (app) =>
+        readDoc(app, (doc) => {
+          const versions = pastHeads.getOrInsert(app as object, []);
+          versions.push(automerge.getHeads(doc));
+          return versions;
+        }),
+      read: (app, versions) =>
+        readDoc(app, (doc) => {
+          const known = (versions as string[][]).findLast((heads) => automerge.hasHeads(doc, heads));
+          return automerge.getChanges(automerge.view(doc, known ?? []), doc);
+        }),
+    },
     merge: (app, changes) =>
       use(app, (handle) => handle.update((doc) => automerge.applyChanges(doc, changes as Uint8Array[])[0])),
   };

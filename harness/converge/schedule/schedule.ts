@@ -72,6 +72,9 @@ export type ClosingSchedule = (typeof CLOSING_SCHEDULES)[number];
 /** The index of the first closing schedule, which no search reaches by counting, and its opening number. */
 const FIRST_CLOSING = { index: 4_000_000_000, opening: 2 ** 20 };
 
+/** The index with which `--index` selects the long run, which measures costs. */
+export const LONG_RUN_INDEX = 4_000_000_100;
+
 export const indexOfClosingSchedule = (name: ClosingSchedule): number =>
   FIRST_CLOSING.index + CLOSING_SCHEDULES.indexOf(name);
 

@@ -4,11 +4,13 @@
 
 import { formatDurationMs } from "../../core/config/units.ts";
 import { schedulerTimesMs } from "../../core/process-state.ts";
+import type { ReplicaCosts } from "../../results/converge-costs.ts";
 import { MAX_DEFAULT_SEARCH_MS, MIN_SCHEDULES } from "../../search/minimum-depth.ts";
 import { addCountsByName, sum } from "../../statistics/sums.ts";
 import { type Warning, warning } from "../../verdict/warnings.ts";
+import type { LongRunOutcome } from "../costs/long-run.ts";
 import type { CrdtRef, PlanWithDefaults } from "../plan.ts";
-import { type ClosingSchedule, indexOfClosingSchedule } from "../schedule/schedule.ts";
+import { type ClosingSchedule, indexOfClosingSchedule, LONG_RUN_INDEX } from "../schedule/schedule.ts";
 import type { Counterexample } from "../search/counterexample.ts";
 import {
   addFailures,
@@ -62,6 +64,7 @@ export interface CampaignReport {
   wasStarved: boolean;
   /** The shrunk counterexamples to report, shortest first. */
   failures: readonly ReportedFailure[];
+  costs?: ReplicaCosts | undefined;
   warnings?: readonly Warning[];
 }
 
@@ -81,6 +84,7 @@ const EXTENSION_MS = 3_000;
 const MAX_EXTENDED_SEARCH_MS = 300_000;
 /** A run with a thousand actions can take as long as a hundred schedules, so a shorter search omits it. */
 const MIN_SCHEDULES_FOR_LARGE_RUNS = 100;
+const MIN_TIME_FOR_LONG_RUN_MS = 10_000;
 const MAX_LARGE_RUN_MS = 20_000;
 
 /** For each closing schedule: its name in reports, the counter that shows it ran, and what it needs in order to run. */
@@ -145,28 +149,34 @@ export class Campaign {
     // between batches.
     if (facts.actions) this.firstChunk = 1;
     if (timeMs !== undefined) this.untilMs = performance.timeOrigin + this.startedMs + timeMs;
-    const wasStarved = await this.workLongEnough(pool.threads);
+    const wasStarved = this.plan.index !== LONG_RUN_INDEX && (await this.workLongEnough(pool.threads));
     const elapsedMs = performance.now() - this.startedMs;
     const untested = await this.close(pool.threads[0]!, facts);
+    const { costs, failure, notMeasured } = (await this.runLong(pool.threads[0]!, facts)) ?? {};
+    if (notMeasured)
+      untested.push(`${costs ? "the cost of merging" : "the long run, which measures costs"} (${notMeasured})`);
+    const lateFailures = failure ? [{ index: LONG_RUN_INDEX, counterexample: failure }] : [];
     const broken = this.brokenSchedules.toSorted((a, b) => a.index - b.index);
     if (facts.actions && this.failed > 0) this.noteProgress("shrink");
     const found = withoutLesserFailures(this.found);
+    const failures = await reportFailures(pool, [...found.best, ...broken], {
+      signal,
+      hasKnownFindings: this.options.hasKnownFindings,
+      untilMs: this.untilMs === undefined ? undefined : this.untilMs + shrinkTimeMs(timeMs!),
+      onProgress: (found) => this.noteProgress("shrink", found),
+    });
     const report: CampaignReport = {
       facts: untested.length > 0 ? { ...facts, leftOut: [...(facts.leftOut ?? []), ...untested] } : facts,
       coverage: this.coverage,
-      counts: addCountsByName([found.counts, countFailures(broken).counts]),
+      counts: addCountsByName([found.counts, countFailures(broken).counts, failure ? { [failure.oracle]: 1 } : {}]),
+      costs,
       broken: broken.length,
       elapsedMs,
       speeds: this.speeds,
       wasStarved,
       readsClock: this.readsClock,
       interrupted: signal?.aborted ?? false,
-      failures: await reportFailures(pool, [...found.best, ...broken], {
-        signal,
-        hasKnownFindings: this.options.hasKnownFindings,
-        untilMs: this.untilMs === undefined ? undefined : this.untilMs + shrinkTimeMs(timeMs!),
-        onProgress: (found) => this.noteProgress("shrink", found),
-      }),
+      failures: [...failures, ...lateFailures],
     };
     if (!facts.actions || signal?.aborted || broken.length > 0) return report;
     const ofModules = await this.warnOfModuleState(pool.threads[0]!);
@@ -228,6 +238,28 @@ export class Campaign {
     }
     if (this.untilMs !== undefined && closingSchedules.length > 0) this.untilMs = absoluteNowMs();
     return untested;
+  }
+
+  /** Runs the long run, once for all shards. Returns undefined if it does not apply. */
+  private async runLong(thread: PooledThread, facts: AdapterFacts): Promise<LongRunOutcome | undefined> {
+    const { index, shard, mode, assertions } = this.plan;
+    const isAlone = index === LONG_RUN_INDEX;
+    if (!isAlone && (index !== undefined || shard.index > 0)) return undefined;
+    if (mode !== "fuzz" || facts.forbidsBacklog || this.stopped || this.options.signal?.aborted) return undefined;
+    const isOptional = !isAlone && assertions === undefined;
+    // A share of a short --time would let the machine's speed decide whether a run has costs.
+    const lacksTime = isOptional && (this.plan.timeMs ?? Infinity) < MIN_TIME_FOR_LONG_RUN_MS;
+    const timeAdvice = lacksTime ? `use --time ${formatDurationMs(MIN_TIME_FOR_LONG_RUN_MS)} or more` : undefined;
+    const notMeasured = isAlone ? undefined : (this.explainSkip(isOptional) ?? timeAdvice);
+    if (notMeasured) return this.failed > 0 && !facts.actions ? undefined : { notMeasured };
+    try {
+      const outcome = await thread.call("measureCosts", isOptional ? MAX_LARGE_RUN_MS : undefined);
+      if (isAlone) this.coverage.take({ ...outcome.coverage, schedules: 1 });
+      return outcome;
+    } catch (error) {
+      if (!(error instanceof BrokenThread)) throw error;
+      return error.wasStopped ? undefined : { notMeasured: `a step ${error.message}` };
+    }
   }
 
   private explainSkip(isLarge: boolean): string | undefined {

@@ -19,6 +19,7 @@ import {
   probeAssumptions,
   probeWarnings,
 } from "../adapter/probe-adapter.ts";
+import { type LongRunOutcome, measureCosts } from "../costs/long-run.ts";
 import { type Integers, recordIntegers } from "../format-1.ts";
 import type { CrdtRef, PlanWithDefaults } from "../plan.ts";
 import { offeredProperties } from "../properties.ts";
@@ -63,7 +64,7 @@ import { absoluteNowMs, HEARTBEAT } from "../world/heartbeat.ts";
 import type { Recording } from "../world/recorded-steps.ts";
 import { type PreparedAdapter, withOverrides } from "../world/replica.ts";
 import { type RunHooks, Runner } from "../world/runner.ts";
-import type { World } from "../world/world.ts";
+import { World } from "../world/world.ts";
 import { graceMsOf } from "./time-limit.ts";
 
 /** What the main thread needs to know about an adapter that only another thread has loaded. */
@@ -102,6 +103,8 @@ export interface AdapterFacts {
   leftOut?: readonly string[];
   /** The scripted schedules with which a passing search should end. */
   closingSchedules?: readonly ClosingSchedule[];
+  /** True if `maxBacklog` is 0, which also rules out the long run. */
+  forbidsBacklog?: boolean;
 }
 
 /**
@@ -206,6 +209,15 @@ export class ReplicaWorker {
     // Silence the application's `console` from here on, because shrinking would repeat its logs hundreds of times.
     this.adapter!.application?.environment?.hideLogs();
     return { ...report, readsClock: this.clockReads() > before };
+  }
+
+  /** @param limitMs the processor time after which the long run is abandoned */
+  async measureCosts(limitMs: number | undefined): Promise<LongRunOutcome & { coverage: CoverageNumbers }> {
+    const { adapter, options } = this.opened.runner.world;
+    const { regions, traits } = options;
+    adapter.application?.environment?.hideLogs();
+    const world = new World(adapter, { regions, traits, maxEvents: 1, arguments: "unit", heartbeat: this.heartbeat });
+    return { ...(await measureCosts(world, limitMs)), coverage: world.coverage.numbers() };
   }
 
   /** Shrinks and describes a failure. If it is not reproducible, the result's `oracle` differs from the failure's. */

@@ -370,7 +370,7 @@ const SMALL_DELTAS_TOTAL = 2 ** 33;
  * Builds an operation from a template and the random integer `choice`. Returns undefined if the region's current state
  * does not allow the operation.
  */
-function makeOperation(
+export function makeOperation(
   world: World,
   region: Region,
   template: OperationTemplate,

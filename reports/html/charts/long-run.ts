@@ -21,20 +21,37 @@ export interface LongRunLine {
   values: readonly (number | undefined)[];
 }
 
-export interface LongRunChart {
+/** The points of a chart, in ascending order: the load time at the end of each, or the number of actions so far. */
+type Points = { timesMs: readonly number[] } | { actions: readonly number[] };
+
+export type LongRunChart = Points & {
   id: string;
   title: string;
   note: string;
-  unit: "ms" | "MB" | "jobs";
-  /** The load time at the end of each point, in ascending order. */
-  timesMs: readonly number[];
+  unit: "ms" | "kB" | "MB" | "jobs";
   lines: readonly LongRunLine[];
+};
+
+function describeAxis(points: Points) {
+  if ("actions" in points) {
+    const labels = points.actions.map((count) => formatNumber(count));
+    return { title: "Actions", labels, positions: points.actions, suffix: "" };
+  }
+  const { timesMs } = points;
+  const [unitMs, suffix] = timesMs.at(-1)! >= 3 * 3_600_000 ? [3_600_000, " h"] : [60_000, " min"];
+  return {
+    title: "Load time",
+    labels: timesMs.map(formatDuration),
+    positions: timesMs.map((ms) => ms / unitMs),
+    suffix,
+  };
 }
 
-/** Plots figures against the load time of a long run. Empty if nothing was measured. */
+/** Plots figures against the progress of a long run. Empty if nothing was measured. */
 export function longRunChart(all: LongRunChart): Markup {
   const chart = { ...all, lines: all.lines.filter(({ values }) => values.some((value) => value !== undefined)) };
-  const { id, title, note, unit, timesMs, lines } = chart;
+  const { id, title, note, unit, lines } = chart;
+  const axis = describeAxis(chart);
   if (lines.length === 0) return html``;
   return renderChartFigure({
     id,
@@ -43,8 +60,8 @@ export function longRunChart(all: LongRunChart): Markup {
     legend: lines.map(({ label, series }) => ({ label, swatch: lineSwatch(series) })),
     draw: (size) => draw(size, chart),
     table: {
-      head: ["Load time", ...lines.map(({ label }) => label)],
-      rows: timesMs.map((ms, at) => [formatDuration(ms), ...lines.map(({ values }) => formatValue(values[at], unit))]),
+      head: [axis.title, ...lines.map(({ label }) => label)],
+      rows: axis.labels.map((label, at) => [label, ...lines.map(({ values }) => formatValue(values[at], unit))]),
     },
   });
 }
@@ -52,19 +69,19 @@ export function longRunChart(all: LongRunChart): Markup {
 function formatValue(value: number | undefined, unit: LongRunChart["unit"]): string {
   if (value === undefined) return MISSING_VALUE_DASH;
   if (unit === "ms") return formatMs(value);
-  return unit === "MB" ? `${formatNumber(value, 1)} MB` : formatNumber(value);
+  return unit === "jobs" ? formatNumber(value) : `${formatNumber(value, 1)} ${unit}`;
 }
 
 /** With more points than this, dots would hide the line. */
 const MAX_DOTS = 40;
 
-function draw(size: ChartSize, { title, unit, timesMs, lines }: LongRunChart): Markup {
+function draw(size: ChartSize, chart: LongRunChart): Markup {
+  const { title, unit, lines } = chart;
   const height = size.compact ? 200 : 220;
   const plot: PlotArea = { left: 62, right: size.width - 24, top: 12, bottom: height - 28 };
-  const endMs = timesMs.at(-1)!;
-  const [unitMs, unitName] = endMs >= 3 * 3_600_000 ? [3_600_000, "h"] : [60_000, "min"];
-  const x = scaleLinear([0, endMs / unitMs], [plot.left, plot.right]);
-  const xs = timesMs.map((ms) => x(ms / unitMs));
+  const { positions, suffix } = describeAxis(chart);
+  const x = scaleLinear([0, positions.at(-1)!], [plot.left, plot.right]);
+  const xs = positions.map((position) => x(position));
   const measured = lines.flatMap(({ values }) => values.filter((value) => value !== undefined));
   const y = unit === "ms" ? latencyScale(measured, plot) : countAxisScale(Math.max(...measured), plot);
   const path = line<number | undefined>(
@@ -77,7 +94,7 @@ function draw(size: ChartSize, { title, unit, timesMs, lines }: LongRunChart): M
     .ticks(size.compact ? 4 : 10)
     .map(
       (value) =>
-        html`<line class="grid" x1="${x(value)}" x2="${x(value)}" y1="${plot.top}" y2="${plot.bottom}"/><text class="tick" x="${x(value)}" y="${plot.bottom + 18}" text-anchor="middle">${formatNumber(value, 2)} ${unitName}</text>`,
+        html`<line class="grid" x1="${x(value)}" x2="${x(value)}" y1="${plot.top}" y2="${plot.bottom}"/><text class="tick" x="${x(value)}" y="${plot.bottom + 18}" text-anchor="middle">${formatNumber(value, 2)}${suffix}</text>`,
     );
   const dot = (value: number | undefined, at: number) =>
     value !== undefined && html`<circle class="dot" cx="${xs[at]}" cy="${y.at(value)}" r="3"/>`;

@@ -9,7 +9,7 @@ import type {
 } from "../../../harness/contracts/crdt-adapter.ts";
 import { DEFAULT_ELEMENTS, DEFAULT_KEYS, type Operation } from "../../../harness/contracts/crdt-fields.ts";
 import { loadPackage } from "../../load-package.ts";
-import { COUNTER_FIELD, isOn, LIST_FIELD, mapField, TEXT_FIELD } from "./fields.ts";
+import { COUNTER_FIELD, FIELD_OPTION, isOn, LIST_FIELD, mapField, selectFields, TEXT_FIELD } from "./fields.ts";
 
 type Automerge = typeof import("@automerge/automerge");
 
@@ -265,6 +265,7 @@ function withTexts(automerge: Automerge): Automerge {
 }
 
 export const adapterOptions = {
+  ...FIELD_OPTION,
   keepsPassages:
     "true: text that two users type at the same position must not be interleaved, even if they type backwards. Automerge 3.6 interleaves it",
 };
@@ -282,7 +283,7 @@ export function createAdapter(
   return {
     name: "automerge",
     style: "mutable",
-    fields: [
+    fields: selectFields(options, [
       mapField(keys),
       { name: "multi", type: "map", keys: ["a", "b"], conflict: "multi-value", values: [] },
       { ...LIST_FIELD, mayInterleave },
@@ -294,7 +295,7 @@ export function createAdapter(
         conflict: "add-wins",
         elements: DEFAULT_ELEMENTS.filter((key) => key !== "__proto__" && (key !== "" || keys.includes(""))),
       },
-    ],
+    ]),
     encodings: [
       { name: "save", kind: "full" },
       { name: "changes", kind: "full" },

@@ -21,6 +21,19 @@ export const TEXT_FIELD: ListField = { name: "text", type: "list", fresh: (n) =>
 
 export const COUNTER_FIELD: Field = { name: "count", type: "counter" };
 
+export const FIELD_OPTION = { field: "The only field to test. Default: all" };
+
+/**
+ * Applies the adapter option `field`.
+ * @throws TypeError if there is no such field
+ */
+export function selectFields({ field }: Readonly<Record<string, unknown>>, fields: readonly Field[]): readonly Field[] {
+  if (field === undefined) return fields;
+  const selected = fields.filter(({ name }) => name === field);
+  if (selected.length > 0) return selected;
+  throw new TypeError(`field is ${JSON.stringify(field)}. Give one of ${fields.map(({ name }) => name).join(", ")}.`);
+}
+
 /**
  * Reads a boolean adapter option, which defaults to false.
  * @throws TypeError for any other type

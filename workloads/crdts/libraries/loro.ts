@@ -19,7 +19,7 @@ import type {
 } from "../../../harness/contracts/crdt-adapter.ts";
 import type { Operation } from "../../../harness/contracts/crdt-fields.ts";
 import { loadPackage } from "../../load-package.ts";
-import { COUNTER_FIELD, LIST_FIELD, mapField, TEXT_FIELD } from "./fields.ts";
+import { COUNTER_FIELD, FIELD_OPTION, LIST_FIELD, mapField, selectFields, TEXT_FIELD } from "./fields.ts";
 
 type Loro = typeof import("loro-crdt");
 
@@ -237,10 +237,12 @@ const JSON_ENCODINGS: readonly Encoding[] = [
   { name: "json-since", kind: "delta" },
 ];
 
-export const adapterOptions = {};
+export const adapterOptions = {
+  ...FIELD_OPTION,
+};
 
 export function createAdapter(
-  _options: Readonly<Record<string, unknown>>,
+  options: Readonly<Record<string, unknown>>,
   source?: PackageSource,
 ): CrdtAdapter<LoroMessage, LoroSaved, LoroVersion> {
   const wanted = { name: "loro-crdt", version: "1.21.4", ...source };
@@ -258,14 +260,14 @@ export function createAdapter(
   return {
     name: "loro",
     style: "mutable",
-    fields: [
+    fields: selectFields(options, [
       { ...mapField(), values: VALUES, undo: true },
       { ...LIST_FIELD, undo: true, mayInterleave: "never" },
       { ...LIST_FIELD, name: "movable", moves: true, undo: true },
       { ...TEXT_FIELD, undo: true, mayInterleave: "never" },
       ...(has("getCounter") ? [{ ...COUNTER_FIELD, undo: true }] : []),
       { name: "tree", type: "tree" },
-    ],
+    ]),
     encodings: [
       { name: "snapshot", kind: "full" },
       { name: "update", kind: "full" },

@@ -9,7 +9,7 @@ import type {
 } from "../../../harness/contracts/crdt-adapter.ts";
 import type { Operation } from "../../../harness/contracts/crdt-fields.ts";
 import { importPackage } from "../../load-package.ts";
-import { isOn, LIST_FIELD, mapField, TEXT_FIELD } from "./fields.ts";
+import { FIELD_OPTION, isOn, LIST_FIELD, mapField, selectFields, TEXT_FIELD } from "./fields.ts";
 
 type Yjs = typeof import("yjs");
 
@@ -188,6 +188,7 @@ const WITHOUT_DOCUMENT: readonly Encoding[] = [
 const CONVERTED: readonly Encoding[] = [{ name: "own-merged-v2", kind: "operations" }];
 
 export const adapterOptions = {
+  ...FIELD_OPTION,
   keepsKeys:
     "true: fail if a Y.Map key disappears while updates are missing. Every Yjs version does this: https://github.com/yjs/yjs/issues/591",
   undoesKeys: "true: also test undo on the Y.Map. Yjs 13.6 does not restore a key that was deleted and set again",
@@ -203,11 +204,11 @@ export async function createAdapter(
   return {
     name: "yjs",
     style: "mutable",
-    fields: [
+    fields: selectFields(options, [
       { ...mapField(), mayVanish: !isOn(options, "keepsKeys"), undo: undoesKeys },
       { ...LIST_FIELD, undo: true, mayInterleave: "never" },
       { ...TEXT_FIELD, undo: true, mayInterleave: "never" },
-    ],
+    ]),
     encodings: [
       { name: "update-v1", kind: "full" },
       { name: "diff-v1", kind: "delta" },

@@ -1,5 +1,6 @@
 import type { CrdtAdapter, Mutant, Replica, ReplicaContext } from "../../../harness/contracts/crdt-adapter.ts";
 import type { Field, Operation } from "../../../harness/contracts/crdt-fields.ts";
+import { FIELD_OPTION, selectFields } from "../libraries/fields.ts";
 import { ROW_FIELDS } from "../policies/row.ts";
 import { decodeState, encodeState } from "./codec.ts";
 import { DEFAULT_MAX_DRIFT_MS, driftMs, initialHlc, joinHlc, type Timestamp, tickHlc } from "./hlc.ts";
@@ -288,13 +289,15 @@ export function documentAdapter({
 }
 
 export const adapterOptions = {
+  ...FIELD_OPTION,
   maxDriftMs: "How far, in ms, a message's timestamp may be ahead before the message is refused",
 };
 
 export function createAdapter(options: Readonly<Record<string, unknown>>): DocumentAdapter {
   const { maxDriftMs } = options;
-  if (maxDriftMs === undefined) return documentAdapter({});
-  if (typeof maxDriftMs === "number" && maxDriftMs >= 0) return documentAdapter({ maxDriftMs });
+  const fields = selectFields(options, ROW_FIELDS);
+  if (maxDriftMs === undefined) return documentAdapter({ fields });
+  if (typeof maxDriftMs === "number" && maxDriftMs >= 0) return documentAdapter({ fields, maxDriftMs });
   throw new TypeError(`maxDriftMs is ${JSON.stringify(maxDriftMs)}. Give a number of milliseconds, such as 300000.`);
 }
 
