@@ -15,13 +15,15 @@ const MAX_FIRINGS = { inAll: 10_000, each: 1_000 };
 export class Census implements Disposable {
   readonly resources: ProcessResources;
   readonly stored: StoredItems;
-  /** How many free keys the lock granted during the last count. */
-  grantedAtLastCount = 0;
+  /** Whether the lock granted a free key during the last count. */
+  isWorking = true;
   longestFiniteTimerMs = 0;
   private readonly calls: DirectCalls;
   /** The most firings that a timer has needed in order to end. */
   private neededFirings = 1;
   private knownTimers = 0;
+  /** What the calls of the counts themselves have added, by id. A cache would otherwise grow with every count. */
+  private readonly addedByCounting = new Map<string, number>();
 
   constructor(calls: DirectCalls) {
     this.calls = calls;
@@ -36,10 +38,21 @@ export class Census implements Disposable {
 
   async count(): Promise<Map<string, ResourceCount>> {
     await this.idle();
+    const before = this.countNow();
     // Some locks remove old entries only during a later call. The first may fail, because an idle connection has ended.
     this.calls.beginStep();
-    this.grantedAtLastCount = (await succeed(this.calls)) || (await succeed(this.calls));
+    this.isWorking = (await succeed(this.calls)) > 0 || (await succeed(this.calls)) > 0;
     await this.idle();
+    const counts = this.countNow();
+    for (const [id, counted] of counts) {
+      const own = (this.addedByCounting.get(id) ?? 0) + Math.max(0, counted.count - (before.get(id)?.count ?? 0));
+      this.addedByCounting.set(id, own);
+      counts.set(id, { ...counted, count: counted.count - own });
+    }
+    return counts;
+  }
+
+  private countNow(): Map<string, ResourceCount> {
     return new Map([...this.resources.count(), ...this.stored.count()].map((one) => [one.id, one]));
   }
 

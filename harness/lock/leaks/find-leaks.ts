@@ -92,7 +92,7 @@ class RepeatedCalls {
   private async confirm(ids: readonly string[], first: Counts, warm: Counts, warmCalls: number): Promise<void> {
     let [suspects, before] = [ids, first];
     for (let doubling = 1; suspects.length > 0; doubling += 1) {
-      const smallest = Math.min(...suspects.map((id) => before.get(id)!.count));
+      const smallest = Math.max(1, Math.min(...suspects.map((id) => before.get(id)!.count)));
       const untilEvents = this.calls.events + MAX_EVENTS.inAll / 2;
       const goal = this.done + planMoreCalls(this.done, smallest);
       if (doubling === 1) {
@@ -140,9 +140,7 @@ class RepeatedCalls {
 
   private async count(): Promise<Counts> {
     const counts = await this.census!.count();
-    if (this.census!.grantedAtLastCount === 0) throw new BrokenCallsError("the lock no longer granted a free key");
-    // Each count makes successful calls of its own.
-    if (this.kind === "success") this.done += this.census!.grantedAtLastCount;
+    if (!this.census!.isWorking) throw new BrokenCallsError("the lock no longer granted a free key");
     return counts;
   }
 

@@ -68,8 +68,14 @@ export class Caller {
     await this.call(() => this.lock.release(name, token, options));
   }
 
-  private call<Answer>(run: () => Promise<Answer>): Promise<Answer | undefined> {
-    return this.world.network.ask(this.process, () => callAsPromise(run).catch(() => undefined));
+  /** Runs code in this process. Its calls then follow each other without the delay of a message. */
+  run<Answer>(code: () => Promise<Answer>): Promise<Answer> {
+    const { time, network } = this.world;
+    return time.current === this.process ? code() : network.ask(this.process, code);
+  }
+
+  private call<Answer>(send: () => Promise<Answer>): Promise<Answer | undefined> {
+    return this.run(() => callAsPromise(send).catch(() => undefined));
   }
 }
 

@@ -77,12 +77,11 @@ export class Contention {
     const random = randomStream(0, "hold times");
     const lanes = Math.min(CROWD.lanes, this.calls.subject.concurrency);
     const loops = this.calls.callers.flatMap((caller) => Array.from({ length: lanes }, () => caller));
-    await Promise.all(
-      loops.map(async (caller) => {
-        for (let turn = 0; turn < CROWD.grantsEach; turn += 1)
-          await this.takeTurn(caller, "crowd", () => this.calls.waitExactly(random.whole(...CROWD.holdMs)));
-      }),
-    );
+    const takeTurns = async (caller: Caller): Promise<void> => {
+      for (let turn = 0; turn < CROWD.grantsEach; turn += 1)
+        await this.takeTurn(caller, "crowd", () => this.calls.waitExactly(random.whole(...CROWD.holdMs)));
+    };
+    await Promise.all(loops.map((caller) => caller.run(() => takeTurns(caller))));
   }
 
   /** Releases the key at each moment between a waiter's failed attempt and its request for a notification. */

@@ -574,7 +574,7 @@ export const lockFigures = {
   waiterCommands: {
     ...ofWaiters("commandsPerSecond"),
     name: "waiters.commands",
-    label: "Commands of one waiter",
+    label: "Commands/s of one waiter",
     unit: "/s",
     threshold: 0.5,
     exact: {

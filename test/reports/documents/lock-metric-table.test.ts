@@ -57,7 +57,7 @@ test("a lock report lists each metric under the conditions in which it was measu
     "Peak jobs/s",
     "change with the lock",
     "In virtual time, the same on any machine",
-    "Commands of one waiter",
+    "Commands/s of one waiter",
     "Grants that overtake a waiter",
     "Longest wait for a hot key",
   ]);
