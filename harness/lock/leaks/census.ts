@@ -27,8 +27,7 @@ export class Census implements Disposable {
 
   constructor(calls: DirectCalls) {
     this.calls = calls;
-    const processes = calls.callers.map(({ process }) => process);
-    this.resources = new ProcessResources(calls.world.time, processes);
+    this.resources = new ProcessResources(calls);
     this.stored = new StoredItems(calls);
   }
 

@@ -81,7 +81,8 @@ class RepeatedCalls {
     const first = await this.count();
     const afterIdling = census.stored.countMembersByPattern();
     const trimmed = [...whileBusy].filter(([pattern, count]) => (afterIdling.get(pattern) ?? 0) < count / 2);
-    if (trimmed.length > 0) this.all.trimmed = [...(this.all.trimmed ?? []), ...trimmed.map(([pattern]) => pattern)];
+    if (trimmed.length > 0)
+      this.all.trimmed = [...new Set([...(this.all.trimmed ?? []), ...trimmed.map(([pattern]) => pattern)])];
     const suspects = this.listRisen([...first.keys()], warm, first);
     if (suspects.length > 0) await this.confirm(suspects, first, warm, warmCalls);
     this.all.kept.push(...kept);

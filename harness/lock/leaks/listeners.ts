@@ -46,12 +46,12 @@ export class ListenerCensus {
    * The listeners of each emitter that has several. They are not summed, because the emitter of a single call is
    * garbage-collected with its listeners.
    */
-  list(): { id: number; listeners: object[] }[] {
+  list(): { id: number; emitter: object; listeners: object[] }[] {
     return [...this.emitters].flatMap(([id, reference]) => {
       const emitter = reference.deref();
       if (!emitter) this.emitters.delete(id);
       const listeners = emitter ? this.listListeners(emitter) : [];
-      return listeners.length > 1 ? { id, listeners } : [];
+      return emitter && listeners.length > 1 ? { id, emitter, listeners } : [];
     });
   }
 

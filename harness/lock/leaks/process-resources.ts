@@ -2,8 +2,9 @@
 import { createHook, executionAsyncResource } from "node:async_hooks";
 import { Socket } from "node:net";
 import { interceptConnect } from "../../core/intercept-connect.ts";
-import type { VirtualProcess, VirtualTime } from "../../simulation/time/virtual-time.ts";
+import type { VirtualProcess } from "../../simulation/time/virtual-time.ts";
 import { type CallOrigin, CallOriginReader } from "../../traffic/places/origins.ts";
+import type { DirectCalls } from "../virtual/direct-calls.ts";
 import { findMostFrequent, type ResourceCount } from "./count.ts";
 import { ListenerCensus, watchListeners } from "./listeners.ts";
 
@@ -23,7 +24,12 @@ export class ProcessResources implements Disposable {
   private readonly hook = createHook({ init: (_id, _type, _trigger, resource) => this.noteOrigin(resource) });
   private isTracing = false;
 
-  constructor(time: VirtualTime, processes: readonly VirtualProcess[]) {
+  /** The first and the last step in which each emitter got a listener. */
+  private readonly stepsOf = new WeakMap<object, { first: number; last: number }>();
+
+  constructor(calls: DirectCalls) {
+    const { time } = calls.world;
+    const processes = calls.callers.map(({ process }) => process);
     this.owned = new Map(
       processes.map((one) => [one, { timers: new Map(), sockets: new Set(), listeners: new ListenerCensus() }]),
     );
@@ -37,6 +43,7 @@ export class ProcessResources implements Disposable {
     });
     watchListeners((emitter, event, listener) => {
       this.owned.get(time.current)?.listeners.add(emitter, event);
+      this.stepsOf.getOrInsert(emitter, { first: calls.steps, last: 0 }).last = calls.steps;
       // `once` wraps its listener, and `getEventListeners` unwraps it.
       this.noteOrigin(Object(Reflect.get(Object(listener), "listener") ?? listener));
     });
@@ -77,9 +84,16 @@ export class ProcessResources implements Disposable {
       this.countOf(name, "timers", [...timers.keys()]),
       ...listeners
         .list()
+        .filter(({ emitter }) => this.isShared(emitter))
         .map((emitter) => this.countOf(`emitter ${emitter.id} in ${name}`, "listeners", emitter.listeners)),
       this.countOf(name, "connections", [...sockets]),
     ]);
+  }
+
+  /** The emitter of a single call is no suspect. It may get its last listener in the next step, while it closes. */
+  private isShared(emitter: object): boolean {
+    const { first, last } = this.stepsOf.get(emitter)!;
+    return last - first > 1;
   }
 
   private countOf(owner: string, resource: ResourceCount["resource"], items: readonly object[]): ResourceCount {

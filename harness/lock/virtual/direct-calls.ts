@@ -93,6 +93,8 @@ export class DirectCalls {
   readonly callers: readonly Caller[];
   /** Gets each command of the first server, including those inside scripts. */
   onCommand: ((line: CommandLine) => void) | undefined;
+  /** How many steps have begun. */
+  steps = 0;
   private names = 0;
   private stepStart = { atMs: 0, events: 0 };
 
@@ -125,6 +127,7 @@ export class DirectCalls {
 
   /** Marks the start of a step, such as one acquire and release, which must end in time. */
   beginStep(): void {
+    this.steps += 1;
     this.stepStart = { atMs: this.nowMs, events: this.events };
     reportProgress();
   }
