@@ -41,7 +41,7 @@ export async function withAdapterReplicas<Value>(
   world.heartbeat[HEARTBEAT.waits] = 1;
   try {
     for (const region of world.regions) await world.create(region);
-    return await work(new AdapterReplicas(world, checkTime));
+    return await work(new AdapterReplicas(world, await chooseEncoding(world), checkTime));
   } catch (error) {
     if (error instanceof LongRunFailure || error instanceof NotMeasured) throw error;
     failByException(world, 0, error, "the adapter ");
@@ -64,10 +64,26 @@ function choosePool({ adapter }: World): KeyPool {
   return poolOfCells(adapter, names);
 }
 
-/** Chooses the encoding that sends the least, as an application would. */
-function chooseEncoding({ capabilities: { encodings }, hasServer }: World): Encoding {
-  const find = (wanted: Encoding["kind"]) => encodings.find(({ kind }) => kind === wanted);
-  return find("delta") ?? (hasServer ? undefined : find("operations")) ?? find("full") ?? encodings[0]!;
+interface ChosenEncoding extends Encoding {
+  /** True if its messages carry a library's bytes, even if some of them are empty. */
+  isBinary: boolean;
+}
+
+/** Chooses the encoding that sends the least, as an application would. Within a kind, a first message decides. */
+async function chooseEncoding({ capabilities: { encodings }, hasServer, regions }: World): Promise<ChosenEncoding> {
+  const kinds = hasServer ? ["delta", "full", "operations"] : ["delta", "operations", "full"];
+  const kind = kinds.find((wanted) => encodings.some((encoding) => encoding.kind === wanted));
+  const candidates: (ChosenEncoding & { bytes: number })[] = [];
+  for (const encoding of encodings.filter((each) => each.kind === kind)) {
+    const request = { peer: regions[1]!.id, since: undefined, from: 0, to: 0 };
+    const message = kind === "operations" ? undefined : await regions[0]!.replica.export(encoding.name, request);
+    candidates.push({
+      ...encoding,
+      isBinary: measureParts(message).binaryBytes > 0,
+      bytes: countPayloadBytes(message),
+    });
+  }
+  return candidates.toSorted((one, other) => one.bytes - other.bytes)[0]!;
 }
 
 /** An adapter wraps a library's bytes in an object that only the test needs, so those bytes count alone. */
@@ -81,7 +97,7 @@ class AdapterReplicas implements MeasuredReplicas {
   readonly countedTraffic: string;
   private readonly world: World;
   private readonly checkTime: () => void;
-  private readonly encoding: Encoding;
+  private readonly encoding: ChosenEncoding;
   private readonly writers: readonly Region[];
   /** For each key, element or custom operation, the operations that the adapter supports on it. */
   private readonly targets: OperationTemplate[][];
@@ -92,10 +108,10 @@ class AdapterReplicas implements MeasuredReplicas {
   private offline: Region | undefined;
   private sentBytes: number | undefined;
 
-  constructor(world: World, checkTime: () => void) {
+  constructor(world: World, encoding: ChosenEncoding, checkTime: () => void) {
     this.world = world;
     this.checkTime = checkTime;
-    this.encoding = chooseEncoding(world);
+    this.encoding = encoding;
     this.writers = world.regions.slice(world.hasServer ? 1 : 0);
     this.count = this.writers.length;
     this.countedTraffic = `messages in the encoding "${this.encoding.name}"`;
@@ -276,8 +292,9 @@ class AdapterReplicas implements MeasuredReplicas {
   private async noteSent(message: unknown): Promise<void> {
     const { codec } = this.world.adapter;
     if (this.sentBytes === undefined || message === undefined) return;
-    const isEncoded = !codec || measureParts(message).binaryBytes > 0;
-    this.sentBytes += countPayloadBytes(isEncoded ? message : await codec.encode(message));
+    const { binaryBytes } = measureParts(message);
+    if (this.encoding.isBinary || binaryBytes > 0) this.sentBytes += binaryBytes;
+    else this.sentBytes += countPayloadBytes(codec ? await codec.encode(message) : message);
   }
 
   private setOffline(offline: Region | undefined): void {

@@ -95,7 +95,7 @@ export class ScheduleExecution {
   deadline: { atMs: number; wasMissed: boolean } | undefined;
   /** True during a large backlog, in which the views are not read. */
   skipsViews = false;
-  /** True if a library's document sends only what its receiver lacks. Such a message is useless to a replica that has restarted since. */
+  /** True if a library's document sends only what its receiver lacks, which is safe only without restarts. */
   sendsOnlyNews = false;
   /** The unique values that a backlog removed while a replica was offline. They must not come back. */
   removedValues: ReadonlySet<string> = new Set();

@@ -192,7 +192,7 @@ export async function syncDespiteRefusals(execution: ScheduleExecution, deadline
   return false;
 }
 
-/** Runs one round of sync among the replicas that are online. It stops waiting for timers once a change has reached all. */
+/** Runs one round of sync among the online replicas. It stops waiting for timers once a change has reached all. */
 export async function runSyncRound(execution: ScheduleExecution, deadlineNs: number | undefined): Promise<void> {
   const { changes, devices } = execution;
   const isDone = () => execution.changes > changes && viewsAgree(devices.onlineReplicas);
