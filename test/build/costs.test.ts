@@ -11,3 +11,7 @@ test("a file without a record is assumed to cost what is usual in its tier", () 
   const file = "test/packaging/debian-13.test.ts";
   expect([expectedWallS(file, {}), expectedWallS(file, { [file]: [700, 5] })]).toEqual([60, 700]);
 });
+
+test("a file that was measured only on an overloaded machine costs its processor time", () => {
+  expect(expectedWallS("a.test.ts", { "a.test.ts": [null, 5] })).toBe(5);
+});
