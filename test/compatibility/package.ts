@@ -16,7 +16,7 @@ export const thisPackage = fileURLToPath(new URL("../..", import.meta.url));
 export const RELEASES = fileURLToPath(new URL("releases", import.meta.url));
 
 /** The release whose manual must keep working. */
-export const LATEST_RELEASE = "083a43b9c";
+export const LATEST_RELEASE = "cd0e824e3";
 
 /** The folder in a release archive that holds the README, the tutorial and the guides. */
 export const MANUAL = "manual";

@@ -5,6 +5,7 @@ import { cpSync, existsSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { execa } from "execa";
 import { describe, expect, test } from "vitest";
+import { GENERATOR } from "../../harness/converge/generator.ts";
 import {
   commandOf,
   failuresOfTests,
@@ -51,10 +52,11 @@ describe.each(projects)("plans and programs of release $release", ({ release, cw
     expect(await resultOf("compare", "base.json", "latest")).toMatchObject({ comparable: true, findings: [] });
   });
 
-  test("a stored converge plan runs, and warns that its schedules may differ", async () => {
+  test("a stored converge plan runs, and warns if its schedules may differ", async () => {
     const { crdts, warnings } = await resultOf("replay", "converge");
     expect(crdts).toMatchObject([{ name: "row-lww", schedules: 200, failed: { "LOST-UPDATE": expect.any(Number) } }]);
-    expect(warnings).toContainEqual(expect.stringContaining("these schedules may differ"));
+    const warns = warnings.some((warning) => warning.includes("these schedules may differ"));
+    expect(warns).toBe(json("converge/plan.json").generator !== GENERATOR);
   });
 
   test("every CRDT counterexample still fails the same check with the same steps", async () => {

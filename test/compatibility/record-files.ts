@@ -161,6 +161,7 @@ function anonymise(work: string, root: string): void {
     [work, "/project"],
     [relative(work, root), "../holdfast"],
     [root, "/holdfast"],
+    [thisPackage, "/holdfast/"],
     [process.execPath, "node"],
     [`${homedir()}/`, "/home/user/"],
     [`"${hostname()}"`, '"host"'],

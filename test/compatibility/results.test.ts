@@ -1,16 +1,19 @@
 // @module-tag gate
 // @module-tag build
 
-import { writeFileSync } from "node:fs";
+import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { describe, expect, test } from "vitest";
 import { renameFaultsOfResult } from "../../harness/results/migrate/fault-names.ts";
 import {
+  LATEST_RELEASE,
   LOCK_BENCHMARKS,
+  manifestOf,
   REDELIVERY,
   REPLICAS,
   releases,
   SIMULATED,
+  thisPackage,
   unpackEach,
   WARM,
   WORKER_TEST,
@@ -18,6 +21,19 @@ import {
 import { useProject } from "./use-project.ts";
 
 const projects = await unpackEach(releases);
+const versionOf = (cwd: string) => JSON.parse(readFileSync(join(cwd, "lock/result.json"), "utf8")).tool.version;
+const versions = new Map(projects.map(({ release, cwd }) => [release, versionOf(cwd)]));
+
+test("every earlier release that the changelog names has stored files, and the newest one is LATEST_RELEASE", () => {
+  const headings = readFileSync(join(thisPackage, "CHANGELOG.md"), "utf8").match(/^#.*/gm);
+  const named = headings.flatMap((heading) => heading.match(/\d+\.\d+\.\d+/g) ?? []);
+  const recorded = [...versions.values()].toSorted((a, b) => a.localeCompare(b, "en", { numeric: true }));
+  const missing = named.filter((version) => version !== manifestOf(thisPackage).version && !recorded.includes(version));
+  expect(named).not.toEqual([]);
+  expect(missing, "Record these with test/compatibility/record.ts").toEqual([]);
+  expect(versions.get(LATEST_RELEASE)).toBe(recorded.at(-1));
+});
+
 describe.each(projects)("results stored by release $release", ({ release, cwd }) => {
   const { text, json, stored, apps, harness } = useProject(release, cwd);
 
