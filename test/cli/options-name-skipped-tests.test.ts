@@ -131,16 +131,16 @@ describe("harness converge", () => {
     );
     return JSON.parse((await command.run("converge", "--json", ...flags)).stdout);
   }
-  let usual: ReturnType<typeof run> | undefined;
+  let usual: Awaited<ReturnType<typeof run>> | undefined;
 
   // `--crdt` and `--zoo` choose what is under test.
   const samples = listOptionSamples("converge", convergeOptionTable).filter((sample) => !("crdt" in sample));
   test.each(samples)("skips no default check silently with the options %j", async (sample) => {
     if (sample.agents || sample.emitTest) return expect(await plan(sample)).toEqual(await plan({}));
-    usual ??= run({});
+    usual ??= await run({});
     const { properties, leftOut } = await run(sample);
     const named = [...properties.map(({ name }) => name), ...leftOut.map((line) => line.split(/[:,]/)[0])];
-    expect(named).toEqual(expect.arrayContaining((await usual).properties.map(({ name }) => name)));
+    expect(named).toEqual(expect.arrayContaining(usual.properties.map(({ name }) => name)));
   });
 
   test("lists the lost-update check as not tested if no writes were concurrent", async () => {
