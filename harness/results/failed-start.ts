@@ -6,13 +6,16 @@ import { tryOr } from "../core/try-or.ts";
 
 const markerPath = (out: string, command: string): string => join(out, `.${command}-did-not-start`);
 
-/** Records that a command ended with an error. A folder without runs needs no marker, and stays untouched. */
+/**
+ * Records when a command began that has ended with an error, so that a run which it stored is newer than its marker.
+ * A folder without runs needs no marker, and stays untouched.
+ */
 export function markFailedStart(out: string, command: string): void {
   if (!existsSync(join(out, "latest"))) return;
   // A folder that cannot be written to must not replace the command's own error.
-  tryOr(() => writeFileSync(markerPath(out, command), new Date().toISOString()), undefined);
+  tryOr(() => writeFileSync(markerPath(out, command), new Date(performance.timeOrigin).toISOString()), undefined);
 }
 
-/** When this command last ended with an error in this results folder, as an ISO time. Undefined if it never did. */
+/** When the last failed attempt of this command began, as an ISO time. Undefined if it never did. */
 export const readFailedStart = (out: string, command: string): string | undefined =>
   tryOr(() => readFileSync(markerPath(out, command), "utf8"), undefined);

@@ -8,6 +8,9 @@ const HEADROOM = 1.2;
 /** A figure that does not depend on the machine barely changes between runs. */
 const EXACT_HEADROOM = 1.03;
 
+/** A threshold that allows more than this would let any later slowdown pass too. */
+const MAX_FACTOR = 10;
+
 /** p10 and p95 have no threshold of their own. */
 const toThresholdName = (metric: string): string => metric.replace(/p10$/, "p50").replace(/p95$/, "p99");
 
@@ -28,7 +31,7 @@ export function suggestAcceptingOptions(
     if (worstEnd === null || rule === "count" || !thresholdNames.includes(name)) return undefined;
     const headroom = rule === "exact" ? EXACT_HEADROOM : HEADROOM;
     const factor = headroom * (better === "lower" ? 1 + worstEnd : 1 / (1 + worstEnd));
-    if (!Number.isFinite(factor)) return undefined;
+    if (!(factor <= MAX_FACTOR)) return undefined;
     percents.set(name, Math.max(percents.get(name) ?? 0, 10 * Math.ceil(10 * (factor - 1))));
   }
   const thresholds = Object.fromEntries([...percents].map(([name, percent]) => [name, percent / 100]));

@@ -56,7 +56,9 @@ export function compareBestCases(
       margin,
     );
     const gated = name in thresholds || !acceptedBy.some((timing) => isThresholdRaised(timing, thresholds));
-    const looksWorse = gated && row.looksWorse === true;
+    // Noise makes the tail's interval wide for any lock. An open median, however, may hide a slowdown of every call.
+    const isOpenMedian = metric === lockFigures.bestCaseMedian && row.verdict === "inconclusive";
+    const looksWorse = gated && (row.looksWorse === true || isOpenMedian);
     const smallestSeen = { from: leastMs, to: Math.max(headMs, leastMs * (1 + threshold)) };
     return [
       {

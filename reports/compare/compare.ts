@@ -68,6 +68,7 @@ export function compareResults(
   const simulated =
     [base, head].every((side) => side.kind === "lock" && side.simulated) &&
     base.seed === head.seed &&
+    !options.ignoresSeeds &&
     base.config.queueOn === head.config.queueOn &&
     !isPlannedAnew(base, head);
   const matches = matchBaseAndHeadMetrics(base, head, options);
@@ -284,7 +285,7 @@ const notCompared = new Set(
 
 /** Options that may differ between comparable runs, such as the code under test and the run's length. */
 const mayDiffer = new Set(
-  "assert program env start effect effectFile effectHttp lock control sideBySide resume crdt scenario rounds duration time schedules repeat redisBin redis allowSaturation skipTests emitTest journal failOn shard network sandbox".split(
+  "assert bail program env start effect effectFile effectHttp lock control sideBySide resume crdt scenario rounds duration time schedules repeat redisBin redis allowSaturation skipTests emitTest journal failOn shard network sandbox".split(
     " ",
   ),
 );
@@ -313,7 +314,7 @@ export function listRunSettingDifferences(
       (key === "regions" && [base, head].every(hasDefaultRegions)) ||
       (key === "queueOn" && [base, head].every(hasDefaultQueuePlace));
     // App and simulation runs may select different faults, because their findings are compared per fault.
-    const isChoiceOfFaults = /^(onlyFaults|skipFaults|bail)$/.test(key) && ["app", "simulation"].includes(base.kind);
+    const isChoiceOfFaults = /^(onlyFaults|skipFaults)$/.test(key) && ["app", "simulation"].includes(base.kind);
     note(key, ours, theirs, isOfSchedules || !(mayDiffer.has(key) || isOldDefault || isChoiceOfFaults));
   }
   if (base.kind === "lock" && head.kind === "lock") {

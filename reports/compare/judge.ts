@@ -343,6 +343,8 @@ export interface CompareOptions {
    * True: unclear raw timings make a comparison of stored results inconclusive, even if the best-case cost is clear.
    */
   strict?: boolean;
+  /** True: virtual runs are not compared round by round, even if they have the same seed. */
+  ignoresSeeds?: boolean;
   /** True: an inconclusive comparison passes. */
   allowInconclusive?: boolean;
   /** True for `--force`: compare the results even though their configurations make them incomparable. */

@@ -10,7 +10,9 @@ import { medianOf } from "../../harness/statistics/significance.ts";
 import { sum } from "../../harness/statistics/sums.ts";
 import { listDefects } from "../defects/list.ts";
 import { type CompareMeta, compareResults } from "./compare.ts";
+import { THRESHOLD_GROUP } from "./findings.ts";
 import type { CompareOptions } from "./judge.ts";
+import { listThresholdsNotJudged } from "./losses.ts";
 import { decideComparisonVerdict, isUnclear } from "./verdict.ts";
 
 interface LabelledRun {
@@ -18,7 +20,7 @@ interface LabelledRun {
   label: string;
 }
 
-/** How many comparisons must agree that the newest run is worse: two, or a fifth of a long history. */
+/** How many of the comparisons that have a figure must agree that it is worse: two, or a fifth of a long history. */
 const quorumOf = (earlierRuns: number): number => Math.min(earlierRuns, Math.max(2, Math.ceil(earlierRuns / 5)));
 
 /** @param earlier the earlier runs, oldest first */
@@ -28,16 +30,27 @@ export function compareWithHistory(
   options: CompareOptions,
   meta: Omit<CompareMeta, "labels">,
 ): CompareResult {
+  // Runs with one seed are compared by other figures than the rest, which would leave gaps in each figure's history.
+  const ignoresSeeds = earlier.some(({ result }) => result.seed !== newest.result.seed);
   const comparisons = earlier.map(({ result, label }) =>
-    compareResults(result, newest.result, options, { ...meta, labels: { base: label, head: newest.label } }),
+    compareResults(
+      result,
+      newest.result,
+      { ...options, ignoresSeeds },
+      { ...meta, labels: { base: label, head: newest.label } },
+    ),
   );
-  const quorum = quorumOf(earlier.length);
-  const figures = [...Map.groupBy(comparisons.flatMap(listFigures), keyOf).values()]
-    .filter((rows) => rows.length >= quorum)
-    .map((rows) => chooseDeciding(rows, quorum, (row) => row.gated && row.verdict === "regressed", rankFigure));
-  const ofFindings = chooseDeciding(comparisons, quorum, hasNewFailure, rankFindings);
+  const figures = [...Map.groupBy(comparisons.flatMap(listFigures), keyOf).values()].map((rows) =>
+    chooseDeciding(rows, (row) => row.gated && row.verdict === "regressed", rankFigure),
+  );
+  const ofFindings = chooseDeciding(comparisons, hasNewFailure, rankFindings);
   // Each night has its own seed, so the absence of an earlier run's failure proves no fix. That is no reason to block.
-  const correctness = ofFindings.correctness.filter(({ change, blocks }) => change !== "unknown" || blocks);
+  const correctness = [
+    ...ofFindings.correctness.filter(
+      ({ change, blocks, group }) => group !== THRESHOLD_GROUP && (change !== "unknown" || blocks),
+    ),
+    ...listThresholdsNotJudged(figures, options),
+  ];
   const runs = [...earlier, newest];
   const trend: Trend = {
     runs: runs.map(({ label, result: { id, startedAt, environment } }) => ({
@@ -70,15 +83,16 @@ const listFigures = ({ metrics }: CompareResult): ComparedMetric[] => metrics;
  */
 const keyOf = ({ name, metric }: ComparedMetric): string => `${name.split(" → ").at(-1)}\n${metric}`;
 
-/** The last of a quorum of failing items, or else the median item. */
+/** The last of a quorum of failing items, or else the median item. @param items oldest first */
 function chooseDeciding<Item>(
   items: readonly Item[],
-  quorum: number,
   fails: (item: Item) => boolean,
   rank: (item: Item) => number,
 ): Item {
+  // With two earlier runs, a step after the oldest one has no second witness.
+  if (items.length === 2 && fails(items[0]!)) return items[0]!;
   const worstFirst = items.toSorted((a, b) => Number(fails(b)) - Number(fails(a)) || rank(b) - rank(a));
-  const lastOfQuorum = worstFirst[quorum - 1]!;
+  const lastOfQuorum = worstFirst[quorumOf(items.length) - 1]!;
   return fails(lastOfQuorum) ? lastOfQuorum : worstFirst[Math.floor(items.length / 2)]!;
 }
 

@@ -160,7 +160,9 @@ function suggestNextStep(result: CompareResult): NextStep | undefined {
   if (status !== "failed") return undefined;
   const diff = suggestGitDiff(result);
   const fix = `${trend ? "Find the cause" : "Fix this before you merge"}${diff ? ` (see \`${diff}\`)` : ""}.`;
-  if (acceptWith === undefined) return { text: fix };
+  const isSlowdown = result.verdict === "regressed" && !trend && !correctness.some(({ fails }) => fails);
+  if (acceptWith === undefined)
+    return { text: isSlowdown ? `${fix} If it is intended, make the head the new base.` : fix };
   return { text: `${fix} If it is intended, add these thresholds, which are percentages:`, command: acceptWith };
 }
 

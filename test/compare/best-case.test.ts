@@ -38,6 +38,10 @@ test.each([
   },
 );
 
+test("a comparison is unclear if a busy machine could hide that every call has become slower", () => {
+  expect(judge(run(), run({ p50Ms: 0.42, referenceMs: 0.2 }, BUSY)).status).toBe("unknown");
+});
+
 test("a passing comparison admits a possible undetected slowdown if the head run's best-case p99 latency was noisy", () => {
   expect(listComparisonNotes(judge(run(), run({ p99Ms: 5, noiseMs: 4.8 })))).toContain(
     "Noise could hide a regression in: Best-case cost p99.",

@@ -1,7 +1,7 @@
 // @module-tag gate
 // @module-tag build
 
-import { copyFileSync, globSync, realpathSync } from "node:fs";
+import { copyFileSync, globSync, realpathSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "vitest";
 import { shareCommand } from "../support/shared-command.ts";
@@ -34,6 +34,17 @@ test("compare refuses the same run twice, and a latest run that is not the head'
 
   await converge("--schedules", "200", "--out", "newer");
   expect(await compare("newer")).toEqual([64, expect.stringContaining("is older than the base")]);
+});
+
+test("a trend skips an empty report of an earlier night, but not the newest one", async () => {
+  for (const name of ["first.html", "last.html"]) {
+    await converge("--schedules", "200");
+    keepAs(name);
+  }
+  writeFileSync(join(cwd, "empty.html"), "");
+  const skipped = await compare("first.html", "empty.html", "last.html");
+  expect(skipped).toEqual([0, expect.stringContaining("Skipped empty.html")]);
+  expect((await compare("first.html", "last.html", "empty.html"))[0]).toBe(64);
 });
 
 test("a head with a fraction of the base's search passes only with --force", async () => {

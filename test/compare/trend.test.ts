@@ -44,10 +44,16 @@ test.each([
   ["one run that was too fast", [1, 0.5, 1, 1], "passed"],
   ["one run that was too slow", [3, 1, 1], "passed"],
   ["a step that was undone", [1, 1, 2, 1], "passed"],
+  ["a step in the run before the newest", [1, 2, 2], "failed"],
   ["a step in the newest run", [1, 1, 2], "failed"],
   ["a lost improvement", [2, 2, 2, 1, 1, 2], "failed"],
 ])("a trend with %s (%j) has the status %s", (_, factors, status) => {
   expect(judge(costing(...factors)).status).toBe(status);
+});
+
+test("a run without a figure does not remove it from the trend", () => {
+  const [good, slow] = costing(1, 2);
+  expect(judge([good, { ...good, latency: undefined }, slow]).status).toBe("failed");
 });
 
 const broken = { ...failedConvergeResult(), config: {} };

@@ -229,12 +229,12 @@ function buildAt(path: string): string | undefined {
 }
 
 /**
- * Resolves an argument to a project folder. Excludes bare names, which may be commands or benchmarks, and unbuilt
- * Holdfast checkouts.
+ * Resolves an argument to a project folder. Excludes the names of commands, and unbuilt Holdfast checkouts.
  */
 function projectAt(word: string, cwd: string): string | undefined {
   const path = resolve(cwd, word);
-  const isFolder = /^\.|\//.test(word) && existsSync(path) && statSync(path).isDirectory();
+  const isName = word === "" || comparedKinds.some((kind) => kind === word);
+  const isFolder = !isName && existsSync(path) && statSync(path).isDirectory();
   return isFolder && !existsSync(join(path, "harness", "cli")) ? path : undefined;
 }
 

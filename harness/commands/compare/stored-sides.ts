@@ -1,5 +1,5 @@
 // Finds the stored runs of a comparison, and refuses those that would pass without comparing the change.
-import { realpathSync } from "node:fs";
+import { existsSync, realpathSync } from "node:fs";
 import { basename, dirname, resolve } from "node:path";
 import { isDeepStrictEqual } from "node:util";
 import { formatInstant } from "../../../reports/format.ts";
@@ -16,13 +16,26 @@ import { findStoredResult, type LabelledStoredResult } from "../stored-run.ts";
 export function findComparedRuns(
   names: readonly string[],
   place: { cwd: string; out: string },
-): LabelledStoredResult[] {
+): { runs: LabelledStoredResult[]; skipped: string[] } {
   const isHistory = names.length > 2;
   const all = isHistory
     ? names.filter((name) => !isInComparisonFolder(name, place.cwd))
     : [names[0]!, names[1] ?? "latest"];
-  const found = all.map((name) => findStoredResult(name, place));
-  for (const [index, run] of found.entries()) refuseStale(run, all[index]!, place.cwd);
+  const skipped: string[] = [];
+  const found = all.flatMap((name, index) => {
+    try {
+      const run = findStoredResult(name, place);
+      refuseStale(run, name, place.cwd);
+      return run;
+    } catch (error) {
+      // A night that was cancelled may leave an empty or truncated report. The last argument may be the newest run.
+      const isDamaged =
+        error instanceof UsageError && error.code !== "STALE_RUN" && existsSync(resolve(place.cwd, name));
+      if (!isHistory || !isDamaged || index === all.length - 1) throw error;
+      skipped.push(`Skipped ${name}: ${error.message}`);
+      return [];
+    }
+  });
   const runs = isHistory ? toHistory(found) : found;
   for (const run of runs.slice(0, -1)) refuseMismatch(run, runs.at(-1)!);
   const [base, head] = runs;
@@ -31,7 +44,7 @@ export function findComparedRuns(
       `The latest run, ${head.label}, is older than the base, so it cannot have tested your change. Run the test again, or name the head's folder.`,
       { code: "STALE_RUN" },
     );
-  return runs;
+  return { runs, skipped };
 }
 
 /** A pattern such as `nightly/*` also matches the folders of earlier comparisons. */
@@ -75,7 +88,7 @@ function refuseStale({ result, path }: LabelledStoredResult, name: string, cwd: 
   const failedAt = wasChosen ? readFailedStart(dirname(folder), command) : undefined;
   if (failedAt === undefined || failedAt <= result.startedAt) return;
   throw new UsageError(
-    `${name} is a stale run (${result.id}): a later \`harness ${command}\` ended with an error at ${formatInstant(failedAt)}. Fix that error and run the test again, or name the run's own folder.`,
+    `${name} is a stale run (${result.id}): a later \`harness ${command}\`, started at ${formatInstant(failedAt)}, ended with an error. Fix that error and run the test again, or name the run's own folder.`,
     { code: "STALE_RUN" },
   );
 }

@@ -27,12 +27,17 @@ export async function compareStoredResults(
   io: CommandIo,
 ): Promise<RecordedRun<CompareResult>> {
   const { statistics, settleIn, config, replay } = request;
-  const runs = findComparedRuns(request.sides, { cwd: io.cwd, out: request.outFolder });
+  const { runs, skipped: unreadable } = findComparedRuns(request.sides, { cwd: io.cwd, out: request.outFolder });
   const isTrend = runs.length > 2;
   const head = runs.at(-1)!;
   const { bases, skipped } = selectBases(runs.slice(0, -1), head, statistics);
   const base = bases[0]!;
-  const warnings = [...skipped, ...(isTrend ? [] : warningsAbout("base", base)), ...warningsAbout("head", head)];
+  const warnings = [
+    ...unreadable,
+    ...skipped,
+    ...(isTrend ? [] : warningsAbout("base", base)),
+    ...warningsAbout("head", head),
+  ];
   const judge = (options: CompareOptions, meta: RunMeta): CompareResult =>
     isTrend
       ? compareWithHistory(bases, head, options, meta)
@@ -62,8 +67,12 @@ function selectBases(
   head: LabelledStoredResult,
   { sameOption, force }: CompareOptions,
 ): { bases: LabelledStoredResult[]; skipped: string[] } {
-  const findObstacle = ({ result }: LabelledStoredResult): string | undefined =>
-    force ? undefined : explainWhyNotComparable(listRunSettingDifferences(result, head.result, sameOption));
+  // A run that was cancelled early lacks figures and findings, and would vote against the runs that have them.
+  const hasFinishedRun = earlier.some(({ result }) => result.status !== "interrupted");
+  function findObstacle({ result }: LabelledStoredResult): string | undefined {
+    if (result.status === "interrupted" && hasFinishedRun) return "It was interrupted.";
+    return force ? undefined : explainWhyNotComparable(listRunSettingDifferences(result, head.result, sameOption));
+  }
   const bases = earlier.filter((run) => findObstacle(run) === undefined);
   const others = earlier.filter((run) => !bases.includes(run));
   const last = others.at(-1);
