@@ -23,7 +23,7 @@ export interface WorkloadText {
  * that are not name=value.
  */
 export function parseWorkloadText(text: string): WorkloadText {
-  const [, place = text, inner] = /^([^=]+?\.[cm]?[jt]s|[^()]+)\((.*)\)$/s.exec(text.trim()) ?? [];
+  const [, place = text, inner] = /^((?:[./].*?|[^=]+?)\.[cm]?[jt]s|[^()]+)\((.*)\)$/s.exec(text.trim()) ?? [];
   return {
     place: place.trim(),
     isFile: looksLikeFile(place.trim()),

@@ -422,6 +422,7 @@ function occurrencesOf(spec: FaultSpec, entry: number, context: PlanContext): Oc
   if (timing.kind === "on") return [occurrence(timing, lastsMs)];
   const { everyMs } = timing;
   if (everyMs === undefined) return [occurrence({ kind: "at", atMs: startMs }, lastsMs)];
+  if ((roundMs - startMs) / everyMs > MAX_REPEATS) throw tooFrequent(spec, roundMs);
   const repeated: Occurrence[] = [];
   const eachLastsMs = spec.forMs ?? (fault.lasts ? everyMs : 0);
   for (
@@ -432,6 +433,17 @@ function occurrencesOf(spec: FaultSpec, entry: number, context: PlanContext): Oc
     repeated.push(occurrence({ kind: "at", atMs }, eachLastsMs));
   }
   return repeated;
+}
+
+/** Each repeat is planned, stored and reported, so a round must have a bounded number. */
+const MAX_REPEATS = 10_000;
+
+function tooFrequent({ fault, tokens }: FaultSpec, roundMs: number) {
+  const shortest = formatDurationMs(Math.ceil((1_000 * roundMs) / MAX_REPEATS) / 1_000);
+  return planError(
+    tokens.timing,
+    `${fault.name} may repeat at most ${MAX_REPEATS.toLocaleString("en-US")} times in a round of ${formatDurationMs(roundMs)}. Use every=${shortest} or more.`,
+  );
 }
 
 function tooLong({ fault, tokens }: FaultSpec, startMs: number, lastsMs: number, { roundMs, rounds }: PlanContext) {
