@@ -26,6 +26,7 @@ import { faultRecordsOf } from "./result/fault-records.ts";
 import { chooseDuplicateExample, countDuplicatesWithoutDoneCheck } from "./result/plain-handler.ts";
 import { collectRoundMeasurements } from "./result/round-facts.ts";
 import { decideRunStatus, duplicateRateBounds, statisticalPowerOf } from "./result/status.ts";
+import { describeStandstill, warnOfRestarts } from "./run/unplanned.ts";
 import { listUnsettledWarnings } from "./unsettled-warnings.ts";
 
 /**
@@ -43,6 +44,8 @@ export interface LockRunMeta
   tests?: LockResult["tests"];
   /** Why the run was interrupted. Undefined: it was not. */
   interrupted?: string | undefined;
+  /** True in a long run, which repeats a round that did not go as planned. Such a round is then no doubt. */
+  repeatsRounds?: boolean | undefined;
   /** Other reasons why the run is unknown, as sentences. */
   unknown?: readonly string[];
 }
@@ -88,6 +91,7 @@ export function resultOfRun(run: CheckedRun, meta: LockRunMeta, options: RunOpti
   const warnings = [
     ...(meta.warnings ?? []),
     ...traceWarnings(run),
+    ...warnOfRestarts(run.armRounds),
     ...listThreadSafetyWarnings(run.plan, judged.findings),
   ];
   const unknown = [...(meta.unknown ?? []), ...unansweredServers(run.armRounds)];
@@ -188,7 +192,8 @@ export function assembleLockResult(
   const { id, startedAt, durationMs, argv, config, replay, tool, environment, warnings = [] } = meta;
   const { unknown = [], interrupted } = meta;
   const stored = (finding: Finding) => ({ ...finding, evidence: finding.evidence.map((event) => ({ ...event })) });
-  const ofRun = [...unknown, ...faultsGoneWrong(faults)].map((message) => ({ message }));
+  const mishap = describeStandstill(all) ?? describeFaultsGoneWrong(faults);
+  const ofRun = [...unknown, ...(mishap && !meta.repeatsRounds ? [mishap] : [])].map((message) => ({ message }));
   return {
     schema: "harness.result/1",
     kind: "lock",
@@ -232,6 +237,7 @@ export function assembleLockResult(
     trials: trials.length > 0 ? [...trials] : undefined,
     warnings: [...warnings, ...checkErrors.map((text) => warning("lock: error in a check", text))],
     doubts: unknown.length > 0 ? [...unknown] : undefined,
+    mishap,
   };
 }
 
@@ -245,14 +251,12 @@ function bullmqSettingsOf({ queue: { name, options = {} }, visibilityMs }: LockP
   };
 }
 
-function faultsGoneWrong(faults: readonly FaultRecord[]): string[] {
+function describeFaultsGoneWrong(faults: readonly FaultRecord[]): string | undefined {
   const [first, ...others] = faults.filter(({ error }) => error !== undefined);
-  if (!first) return [];
+  if (!first) return undefined;
   const { id, name, target, arm, round, error } = first;
   const more = others.length > 0 ? ` (and ${others.length} more)` : "";
-  return [
-    `The run did not go as planned: the fault ${name} (${id}) on ${target}, in round ${round} of ${arm}, ${error}${more}`,
-  ];
+  return `The run did not go as planned: the fault ${name} (${id}) on ${target}, in round ${round} of ${arm}, ${error}${more}`;
 }
 
 /**

@@ -11,6 +11,7 @@ import { analyzeLockRound } from "./checks/round.ts";
 import { type InconclusiveReason, judgeLock, type LockCheckResults } from "./judge.ts";
 import { planArmsWithoutDoneCheck } from "./plan/plain-handler.ts";
 import { faultRecordsOf } from "./result/fault-records.ts";
+import { hasStoodStill } from "./run/unplanned.ts";
 
 interface JudgedTrial extends LockCheckResults {
   trial: PlannedTrial;
@@ -131,7 +132,8 @@ function missingFault(faults: readonly FaultRecord[]): string | undefined {
 export function roundsOfPlan(armRounds: readonly ArmRound[], plan: LockPlan): ArmRound[] {
   const unjudged = planArmsWithoutDoneCheck(plan).map(({ name }) => name);
   return armRounds.filter(
-    (each) => !unjudged.includes(each.arm) && plan.rounds.some(({ round }) => round === each.round),
+    (each) =>
+      !unjudged.includes(each.arm) && plan.rounds.some(({ round }) => round === each.round) && !hasStoodStill(each),
   );
 }
 

@@ -51,6 +51,7 @@ const faultSize = (options: { signed?: boolean } = {}): OptionValueParser<number
 });
 
 const DEFAULT_DURATION_MS = 15_000;
+const LONGEST_RUN_MS = 366 * 86_400_000;
 
 export const HOT_KEY_DEFAULTS = { holdMs: 2, retryAfterMs: 10 } as const;
 
@@ -98,11 +99,13 @@ export const lockOptions = {
   }),
   duration: option({
     group: load,
-    type: durationParser(),
+    type: durationParser(LONGEST_RUN_MS),
     default: formatDurationMs(DEFAULT_DURATION_MS),
     examples: ["1min", "72h"],
-    summary: "Total duration of the load for each lock. From 2min, it is split into rounds that are judged as they end",
+    summary:
+      "Total duration of the load for each lock, at most 366d. From 2min, it is split into rounds that are judged as they end",
   }),
+  bail: flag({ group: load, summary: "Stop a long real run at its first failure, or once it misses a limit" }),
   rounds: option({
     group: load,
     type: integerParser({ max: 10_000 }),
@@ -540,8 +543,8 @@ const rules: readonly Rule[] = [
 type Defaults = Partial<Record<keyof LockOptionValues, string>>;
 
 /**
- * The option defaults for `--sweep`, in command-line syntax. In a sweep of the load, short jobs at equal intervals
- * leave the lock as the only source of variation.
+ * The option defaults for `--sweep`, in command-line syntax. In a sweep of the load, short jobs leave the lock as the
+ * main cost.
  */
 export function chooseSweepDefaults({ sweep, virtual, queue }: LockOptionValues, origins: Origins): Defaults {
   if (sweep?.of === "ttl") {
@@ -551,10 +554,9 @@ export function chooseSweepDefaults({ sweep, virtual, queue }: LockOptionValues,
     return { ...ofQueue, faults: "crashes", rounds: "1", virtual: String(canSimulate) };
   }
   if (!sweep || isSweptUnderFaults(sweep.of)) return {};
-  const always = { faults: "none", jobTime: "constant(1ms)", arrivals: "constant" };
+  const always = { faults: "none", jobTime: "constant(1ms)" };
   if (sweep.of === "hold" || sweep.of === "retryAfter") return { ...always, rate: "max", duration: "6s", keys: "1" };
   if (sweep.of !== "rate") return { ...always, rate: "max", duration: "6s" };
-  // A rate sweep uses fewer rounds on real processes, because starting the workers takes about as long as a round.
   return { ...always, rate: "250/s", duration: "3s", rounds: virtual ? "3" : "2" };
 }
 

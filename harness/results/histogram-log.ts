@@ -1,7 +1,7 @@
 import { repairHdrHistogramHeader } from "../statistics/histogram.ts";
 import { allLockFigures } from "./figures/lock.ts";
 import { collectLockMeasurements, type LockFigureSource, sourceOfRounds } from "./figures/lock-figure.ts";
-import type { Latency, LockResult } from "./lock-schema.ts";
+import type { Latency, LockResult, LongRunPoint } from "./lock-schema.ts";
 
 /**
  * HdrHistogram's log format, version 1.3. It is made from the result, which has the latencies of all steps of a sweep.
@@ -36,7 +36,7 @@ function writeHistogramLog(result: LockResult): string {
     `#[BaseTime: ${startSeconds} (seconds since epoch)]`,
     '"StartTimestamp","Interval_Length","Interval_Max","Interval_Compressed_Histogram"',
   ];
-  const rounds = listIntervals(result);
+  const rounds = result.parts ? listIntervalsOfLongRun(result, result.parts.timeline) : listIntervals(result);
   const lines = [...rounds, ...listBenchmarks(result, rounds)].flatMap(({ name, startMs, lengthMs, latencies }) =>
     Object.entries(latencies).flatMap(([kind, latency]) => {
       if (!latency?.count || latency.hdr === "") return [];
@@ -79,6 +79,24 @@ function listIntervals({ arms, plan, sweep }: LockResult): Interval[] {
     }
   }
   return intervals.sort((a, b) => a.startMs - b.startMs);
+}
+
+/** A long run keeps the acquire latency over time, and its other latencies only for the whole run. */
+function listIntervalsOfLongRun({ arms }: LockResult, timeline: readonly LongRunPoint[]): Interval[] {
+  let endMs = 0;
+  const overTime = timeline.flatMap(({ loadMs, arms }) => {
+    const startMs = endMs;
+    endMs += loadMs;
+    return arms.flatMap(({ name, acquire: { hdr, ...acquire } }) =>
+      hdr === undefined ? [] : { name, startMs, lengthMs: loadMs, latencies: { acquire: { ...acquire, hdr } } },
+    );
+  });
+  const overall = arms.map((arm) => {
+    const latencies = listLatencies(sourceOfRounds(arm, arm), { ofRounds: true });
+    if (overTime.some(({ name }) => name === arm.name)) latencies.acquire = undefined;
+    return { name: arm.name, startMs: 0, lengthMs: endMs, latencies };
+  });
+  return [...overall, ...overTime];
 }
 
 /** A result does not record when its benchmarks began, so they are placed after the rounds. */

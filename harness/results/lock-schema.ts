@@ -314,6 +314,8 @@ const sweepPointSchema = armFiguresSchema.extend({
   ...armSchema.pick({ name: true, lock: true, role: true, givenTtlMs: true, rounds: true }).shape,
   value: z.number(),
   roundMs: z.number(),
+  /** The length of the longer round that checked this rate. The figures are then that round's alone. */
+  confirmedMs: z.number().optional(),
   /** The limits of `--assert` at this step. Absent for a baseline. */
   assertions: z.array(assertionResultSchema).optional(),
 });
@@ -549,6 +551,10 @@ export const latencyBenchmarkSchema = timedCallsSchema.extend({
   arm: z.string(),
   /** Acquires per second, for all workers together. */
   perSecond: z.number(),
+  /** All acquires of the benchmark, with its warm-up. */
+  calls: z.int().optional(),
+  /** In a long run, the benchmark is repeated, and the latest counts. This is the load that came before it. */
+  afterLoadMs: z.number().optional(),
   /** Acquires that were refused, failed or never returned. */
   notGranted: z.int().optional(),
   /** The numbers of failed and total acquire/release cycles, and the first failure's message. */
@@ -632,8 +638,8 @@ const lockCostsSchema = z.object({
 
 const benchmarkCrashSchema = z.object({
   arm: z.string(),
-  /** The benchmark, or the time between two rounds of a long run. */
-  benchmark: z.enum(["latency", "throughput", "between rounds"]),
+  /** The benchmark, or another time that no history covers. */
+  benchmark: z.enum(["latency", "throughput", "warm-up", "between rounds"]),
   error: z.string(),
 });
 
@@ -671,8 +677,8 @@ const longRunPointSchema = z.object({
     z.object({
       name: z.string(),
       ...jobCountsSchema.pick({ executed: true, duplicated: true, lost: true }).shape,
-      /** The acquire latency outside pauses. */
-      acquire: latencySchema.omit({ hdr: true }),
+      /** The acquire latency outside pauses. Only a lock's has its histogram. */
+      acquire: latencySchema.partial({ hdr: true }),
       memory: memoryUseSchema.optional(),
     }),
   ),
@@ -760,6 +766,8 @@ export const lockResultSchema = z.object({
   warnings: z.array(warningSchema),
   /** Reasons to doubt the run, as sentences. If there is one, the run cannot pass. */
   doubts: z.array(z.string()).optional(),
+  /** Why a round did not go as planned: a fault could not be injected, or the whole run stood still. */
+  mishap: z.string().optional(),
 });
 
 export type Latency = z.infer<typeof latencySchema>;

@@ -21,6 +21,8 @@ export const WARNING_KINDS = {
   "lock: simulated": "The user asked for virtual time. Whatever the model lacks makes the run UNKNOWN.",
   "lock: performance only": "The user switched the faults off, and the table omits the properties that need them.",
   "lock: benchmark": "It concerns a performance figure, on which no property rests.",
+  "lock: round set aside": "Another round was run in its place, and too many such rounds make the run UNKNOWN.",
+  "lock: server restarted": "The round is still judged in full, like any other.",
   "lock: gap in the trace":
     "Holders are judged from the workers' events, and keys need traced grants in order to pass.",
   "lock: untimed commands": "The order of the commands is still judged, and so are the workers' own times.",

@@ -14,7 +14,7 @@ import { explainMissingPeakThroughput } from "../summary/lock-benchmarks.ts";
 import { explainBacklog, lockColumnHeading } from "../summary/lock-figures.ts";
 import { listKeptKeys } from "../summary/long-use.ts";
 import { headlineTable } from "./lock-metric-table.ts";
-import { describeMemoryUse } from "./long-run.ts";
+import { describeLatencyGrowth, describeMemoryUse } from "./long-run.ts";
 
 const MAX_NAMED_LOCKS = 3;
 
@@ -68,6 +68,7 @@ export function summariseForTerminal(result: LockResult): TerminalSummary {
   const conditions = [
     ...describeQueueSettings(result),
     ...explainBacklog(result),
+    ...describeLatencyGrowth(result),
     ...describeMemoryUse(result),
     ...listKeptKeys(result),
     ...explainMissingPeakThroughput(result),

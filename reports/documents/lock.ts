@@ -33,7 +33,7 @@ import { drawPauseAndStallHistograms, headlineCharts } from "./lock-charts.ts";
 import { headlineTable, metricTable } from "./lock-metric-table.ts";
 import { describeLockRunSetup, describeRounds, summariseForTerminal } from "./lock-screen.ts";
 import { jobOutcomeTable, roundsTable } from "./lock-tables.ts";
-import { describeMemoryUse, longRunSections } from "./long-run.ts";
+import { describeLatencyGrowth, describeMemoryUse, longRunSections, timelineTable } from "./long-run.ts";
 
 /** The report of `harness lock`: what went wrong, and the same jobs without and with the lock. */
 export function buildLockReport(result: LockResult): ReportDocument {
@@ -44,7 +44,10 @@ export function buildLockReport(result: LockResult): ReportDocument {
     kind: "lock report",
     setting: describeLockRunSetup(result),
     ...(isClosedLoop(result)
-      ? { figures: closedLoopTable(result), figureNotes: explainClosedLoop(result) }
+      ? {
+          figures: closedLoopTable(result),
+          figureNotes: [...explainClosedLoop(result), ...describeLatencyGrowth(result), ...describeMemoryUse(result)],
+        }
       : {
           charts: headlineCharts(result, timedArms(result)),
           figures: headlineTable(result),
@@ -52,6 +55,7 @@ export function buildLockReport(result: LockResult): ReportDocument {
             ...adviseOnJobHandler(result),
             ...describeQueueSettings(result),
             ...explainBacklog(result),
+            ...describeLatencyGrowth(result),
             ...describeMemoryUse(result),
           ],
           // With `--sweep`, print the full report instead of the one-screen summary, which would show only one step.
@@ -93,7 +97,10 @@ export function buildLockReport(result: LockResult): ReportDocument {
               },
             ],
           },
-          { details: "Every round", blocks: [{ table: roundsTable(result) }] },
+          {
+            details: "Every round",
+            blocks: [{ table: result.parts?.timeline.length ? timelineTable(result) : roundsTable(result) }],
+          },
           ...(method.length > 0 ? [{ details: "How they were measured", blocks: [{ list: method }] }] : []),
         ],
       },

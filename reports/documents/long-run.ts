@@ -1,7 +1,10 @@
 // What a long lock run measured over its hours: latency, duplicates and memory.
+import { lockFigures } from "../../harness/results/figures/lock.ts";
 import type { LockResult, LongRunPoint, MemoryUse } from "../../harness/results/lock-schema.ts";
+import { medianOf } from "../../harness/statistics/significance.ts";
 import type { ReportSection } from "../document.ts";
-import { formatNumber } from "../format.ts";
+import { type ReportTable, repeatColumn } from "../document.ts";
+import { formatDuration, formatMs, formatNumber, formatPercentile } from "../format.ts";
 import { type LongRunChart, type LongRunLine, longRunChart } from "../html/charts/long-run.ts";
 import { html } from "../html/markup.ts";
 import type { SeriesName } from "../html/style.ts";
@@ -120,4 +123,40 @@ export function describeMemoryUse(result: LockResult): string[] {
     const uses = [...describe("worker heap", "workerHeapBytes"), ...describe("Redis", "redisBytes")];
     return uses.length === 0 ? [] : `Memory with ${label}, from start to end: ${uses.join(", ")}.`;
   });
+}
+
+/** The first and the last tenth of a run are compared, because single rounds differ by chance. */
+const SHARE_AT_EACH_END = 0.1;
+/** A smaller rise of the median is within what the machine alone causes. */
+const LATENCY_GROWTH = { factor: 2, ms: 2 } as const;
+
+/** A line for each lock of a long real run that says whether its latency grew. */
+export function describeLatencyGrowth(result: LockResult): string[] {
+  const locks = listCourses(result).filter(({ isLock }) => isLock && !result.simulated);
+  return locks.flatMap(({ label, points }) => {
+    const mediansMs = points.flatMap(({ acquire }) => acquire.p50Ms ?? []);
+    if (mediansMs.length < 2) return [];
+    const count = Math.ceil(SHARE_AT_EACH_END * mediansMs.length);
+    const [startMs, endMs] = [medianOf(mediansMs.slice(0, count)), medianOf(mediansMs.slice(-count))];
+    const hasGrown = endMs > Math.max(LATENCY_GROWTH.factor * startMs, startMs + LATENCY_GROWTH.ms);
+    return `Latency with ${label} ${hasGrown ? "grew" : "did not grow"}: acquire p50 in the rounds went from ${formatMs(startMs)} to ${formatMs(endMs)}.`;
+  });
+}
+
+/** The rounds of a long run, from its timeline. After 240 rounds, a row covers several. */
+export function timelineTable(result: LockResult): ReportTable {
+  let loadMs = 0;
+  const courses = listCourses(result);
+  const rows = (result.parts?.timeline ?? []).flatMap((point, index) => {
+    loadMs += point.loadMs;
+    return courses.map(({ label, points }) => {
+      const { executed, duplicated, lost, acquire } = points[index]!;
+      const latencies = (["p50Ms", "p90Ms", "p99Ms"] as const).map((field) => formatPercentile(acquire, field));
+      const counts = [executed, duplicated, lost].map((count) => formatNumber(count));
+      return [`${label}, until ${formatDuration(loadMs)}`, ...counts, ...latencies];
+    });
+  });
+  const { duplicates, lost } = lockFigures;
+  const head = ["Lock and time", "Jobs", duplicates.label, lost.label, "Acquire outside pauses p50", "p90", "p99"];
+  return { head, align: ["left", ...repeatColumn("right", head.length - 1)], rows };
 }

@@ -15,7 +15,7 @@ import {
   repeatColumn,
   type TableCell,
 } from "../document.ts";
-import { escapeAndTruncate, formatRunDuration, joinWithAnd, MISSING_VALUE_DASH } from "../format.ts";
+import { escapeAndTruncate, formatDuration, formatRunDuration, joinWithAnd, MISSING_VALUE_DASH } from "../format.ts";
 import type { ChartLimit } from "../html/charts/figure.ts";
 import { type SweepLine, sweepChart } from "../html/charts/sweep.ts";
 import { renderTabGroup } from "../html/components.ts";
@@ -26,6 +26,7 @@ import { chooseColumns, formatColumn, splitLabel } from "../summary/figure-colum
 import { lockColumnHeading } from "../summary/lock-figures.ts";
 import {
   describeSweep,
+  endsAtUnclearStep,
   findBottleneckAtSaturation,
   findEndingLimit,
   formatHighestSustainedRate,
@@ -118,7 +119,7 @@ function stepTable({ of }: ParameterSweep, points: readonly SweepPoint[]): Repor
     head: [lockColumnHeading(points[0]!), ...(hasJobs ? [""] : []), ...figures.map(splitLabel)],
     align: ["left", ...repeatColumn("right", figures.length + 1)],
     rows: points.map((point) => [
-      formatSweptValue(of, point.value),
+      `${formatSweptValue(of, point.value)}${point.confirmedMs ? ` for ${formatDuration(point.confirmedMs)}` : ""}`,
       ...(hasJobs ? [backlog(point)] : []),
       ...figures.map((figure) => formatColumn(figure, point)),
     ]),
@@ -137,8 +138,8 @@ function kneeTable(sweep: ParameterSweep): ReportTable | undefined {
     return [
       [
         lockColumnHeading(point!),
-        formatHighestSustainedRate(knee),
-        failed === null ? MISSING_VALUE_DASH : formatSweptValue("rate", failed),
+        formatHighestSustainedRate(sweep, knee),
+        failed === null || endsAtUnclearStep(sweep, knee) ? MISSING_VALUE_DASH : formatSweptValue("rate", failed),
         limit,
       ],
     ];

@@ -23,7 +23,9 @@ export function describeMeasurementPhase(phase: MeasurementPhase, result: LockRe
       const share = `${latency.length > 1 ? "up to " : ""}${formatPercent(Math.max(...shares))}`;
       const setAside = shares.length === 0 ? "" : ` (${share} of calls set aside for machine stalls)`;
       const includesStalls = latency.some(({ stalls }) => stalls?.isFiltered === false);
-      return `Without contention, with ${hasJitter ? "jitter only" : "no faults"}${includesStalls ? " (including machine stalls)" : setAside}`;
+      const afterMs = latency.find(({ afterLoadMs }) => afterLoadMs)?.afterLoadMs;
+      const when = afterMs === undefined ? "" : `, after ${formatDuration(afterMs)} of load`;
+      return `Without contention, with ${hasJitter ? "jitter only" : "no faults"}${when}${includesStalls ? " (including machine stalls)" : setAside}`;
     }
     case "pause":
       return `Without contention, with a ${formatDuration(latency.find(({ underPause }) => underPause)?.underPause?.pauseMs)} Redis pause (including time in the backlog)`;

@@ -1,5 +1,6 @@
 import { formatDurationMs } from "../../harness/core/config/units.ts";
 import type { AssertionResult } from "../../harness/results/assertion-schema.ts";
+import { hasGrowingBacklog } from "../../harness/results/backlog.ts";
 import {
   type ChosenTtl,
   isSweptUnderFaults,
@@ -41,10 +42,18 @@ export function describeSweepPlan({ of, values }: { of: SweptOption; values: rea
   return `This is the first step of the sweep.${others ? ` It continues with ${joinWithAnd(others)}.` : ""}`;
 }
 
-/** Describes the highest sustained rate. */
-export function formatHighestSustainedRate({ heldPerSecond, failedPerSecond }: SaturationPoint): string {
-  if (heldPerSecond === null) return `less than ${formatSweptValue("rate", failedPerSecond ?? 0)}`;
-  return `${failedPerSecond === null ? "at least " : ""}${formatSweptValue("rate", heldPerSecond)}`;
+/** Whether a lock's rate search ended at a step whose missed limit the machine could explain. */
+export function endsAtUnclearStep(sweep: ParameterSweep, knee: SaturationPoint): boolean {
+  const point = findFailedPoint(sweep, knee);
+  return point !== undefined && !hasGrowingBacklog(point) && findMissedLimit(point)?.state === "not tested";
+}
+
+/** Describes the highest sustained rate. An unclear step is no upper bound. */
+export function formatHighestSustainedRate(sweep: ParameterSweep, knee: SaturationPoint): string {
+  const { heldPerSecond, failedPerSecond } = knee;
+  const isOpen = failedPerSecond === null || endsAtUnclearStep(sweep, knee);
+  if (heldPerSecond !== null) return `${isOpen ? "at least " : ""}${formatSweptValue("rate", heldPerSecond)}`;
+  return isOpen ? "an unknown rate" : `less than ${formatSweptValue("rate", failedPerSecond)}`;
 }
 
 /** Groups a sweep's measurements by lock, with the no-lock baseline first. */
@@ -73,7 +82,7 @@ export function sweepHeadline(sweep: ParameterSweep, nameArm: (point: SweepPoint
   const held = [...locks, ...arms.filter(({ role }) => role === "control")].flatMap((point) => {
     const knee = sweep.knees?.find(({ arm }) => arm === point.name);
     return knee
-      ? `${formatHighestSustainedRate(knee)} ${point.role === "lock" ? `with ${nameArm(point)}` : "without a lock"}`
+      ? `${formatHighestSustainedRate(sweep, knee)} ${point.role === "lock" ? `with ${nameArm(point)}` : "without a lock"}`
       : [];
   });
   // Say if the machine was the bottleneck, so that readers do not take the rates as a ranking of the locks.
@@ -90,7 +99,7 @@ function describeCapacities(
   const sentences = locks.flatMap((point) => {
     const knee = sweep.knees?.find(({ arm }) => arm === point.name);
     if (!knee) return [];
-    const capacity = `${nameArm(point)} keeps your limits up to ${formatHighestSustainedRate(knee)}.`;
+    const capacity = `${nameArm(point)} keeps your limits up to ${formatHighestSustainedRate(sweep, knee)}.`;
     if (knee.failedPerSecond === null) return capacity;
     const at = `At ${formatSweptValue("rate", knee.failedPerSecond)}`;
     const [missed, bottleneck] = [findEndingLimit(sweep, knee), findBottleneckAtSaturation(sweep, knee)];

@@ -21,6 +21,10 @@ const WORKERS = 4;
  */
 const IN_FLIGHT = 16;
 const SATURATION_SECONDS = sized(5, 1);
+/** The longest warm-up of `--rate max`. The bare loops always get it. */
+const WARM_UP_SECONDS = sized(8, 0);
+/** The machine's speed drifts, so both sides of a rate take turns this often. */
+const TURNS = sized(5, 1);
 const LOAD_SECONDS = sized(6, 1);
 const ROUNDS = sized(3, 1);
 const AS_WRITTEN = "./test/bench/programs/set-nx-as-written.mjs";
@@ -173,14 +177,16 @@ function barePythonP50Ms(python: string): Promise<number> {
 export const saturation: Benchmark = {
   name: "saturation",
   method:
-    "`--rate max` with 4 workers, medians of 3 rounds. The peers have as many cycles of SET NX PX and the release script in flight, and record nothing. Holdfast's workers combine their socket writes, bare ioredis uses auto-pipelining, and redis-benchmark writes each command separately",
+    "`--rate max` with 4 warm workers, medians of 5 turns. The peers have as many cycles of SET NX PX and the release script in flight, and record nothing. Holdfast's workers combine their socket writes, bare ioredis uses auto-pipelining, and redis-benchmark writes each command separately, or pipelines 16 with `-P 16`, which is the ceiling",
   async run() {
     const ours: number[] = [];
     const peer: number[] = [];
+    const pipelined: number[] = [];
     const bare: number[] = [];
-    for (let round = 0; round < ROUNDS; round += 1) {
+    for (let turn = 0; turn < TURNS; turn += 1) {
       ours.push(await harnessCyclesPerSecond(["--lock", "set-nx"]));
-      peer.push(await benchmarkCyclesPerSecond());
+      peer.push(await benchmarkCyclesPerSecond(1));
+      pipelined.push(await benchmarkCyclesPerSecond(IN_FLIGHT));
       bare.push(await bareCyclesPerSecond("bare-saturation.mjs"));
     }
     const against = (others: number[]) => median(ours) / median(others);
@@ -192,6 +198,13 @@ export const saturation: Benchmark = {
         peer: `redis-benchmark ${perSecond(peer)}`,
         ratio: against(peer),
         goal: { atLeast: 2 },
+      },
+      {
+        name: "against the ceiling",
+        measured: perSecond(ours),
+        peer: `redis-benchmark -P 16 ${perSecond(pipelined)}`,
+        ratio: against(pipelined),
+        goal: { atLeast: 0.5 },
       },
       {
         name: "the same",
@@ -207,21 +220,24 @@ export const saturation: Benchmark = {
 /** Checks that `--call` measures a user's lock at its own speed. */
 export const saturationThroughCall: Benchmark = {
   name: "saturation through --call",
-  method: "`--rate max` with 4 workers on a user's module. The peer calls that module in a bare loop",
+  method:
+    "`--rate max` with 4 warm workers on a user's module, medians of 5 turns. The peer calls that module in a warm bare loop",
   async run() {
-    const figures: Figure[] = [];
-    for (let run = 1; run <= ROUNDS; run += 1) {
-      const ours = await harnessCyclesPerSecond(["--lock", AS_WRITTEN, "--call", CALL]);
-      const bare = await bareCyclesPerSecond("bare-call.mjs");
-      figures.push({
-        name: `run ${run}`,
-        measured: formatCycles(ours),
-        peer: `bare loop ${formatCycles(bare)}`,
-        ratio: ours / bare,
-        goal: { atLeast: 0.9 },
-      });
+    const ours: number[] = [];
+    const bare: number[] = [];
+    for (let turn = 0; turn < TURNS; turn += 1) {
+      ours.push(await harnessCyclesPerSecond(["--lock", AS_WRITTEN, "--call", CALL]));
+      bare.push(await bareCyclesPerSecond("bare-call.mjs"));
     }
-    return figures;
+    return [
+      {
+        name: "acquire and release",
+        measured: formatCycles(median(ours)),
+        peer: `bare loop ${formatCycles(median(bare))}`,
+        ratio: median(ours) / median(bare),
+        goal: { atLeast: 0.9 },
+      },
+    ];
   },
 };
 
@@ -329,7 +345,13 @@ function bareP50Ns({ perSecond, seconds, holdMs, asksFirst = false }: BareLoad):
 
 function bareCyclesPerSecond(program: string): Promise<number> {
   return withRedis(async ({ port }) => {
-    const args = [`test/bench/programs/${program}`, String(port), String(IN_FLIGHT), String(SATURATION_SECONDS)];
+    const args = [
+      `test/bench/programs/${program}`,
+      String(port),
+      String(IN_FLIGHT),
+      String(SATURATION_SECONDS),
+      String(WARM_UP_SECONDS),
+    ];
     // Each process gets a session of its own, as Holdfast's workers do, because Linux shares CPU time between sessions
     // first.
     const start = () => execa(process.execPath, args, { detached: true });
@@ -340,7 +362,7 @@ function bareCyclesPerSecond(program: string): Promise<number> {
 
 const RELEASE = 'if redis.call("get", KEYS[1]) == ARGV[1] then return redis.call("del", KEYS[1]) else return 0 end';
 
-function benchmarkCyclesPerSecond(): Promise<number> {
+function benchmarkCyclesPerSecond(pipeline: number): Promise<number> {
   return withRedis(async ({ port }, { benchmark, env }) => {
     if (!benchmark) throw new Error("this Redis comes without redis-benchmark");
     const requestsPerSecond = async (command: string[]) => {
@@ -348,7 +370,9 @@ function benchmarkCyclesPerSecond(): Promise<number> {
         "-p",
         String(port),
         "-c",
-        String(WORKERS * IN_FLIGHT),
+        String((WORKERS * IN_FLIGHT) / pipeline),
+        "-P",
+        String(pipeline),
         "-n",
         sized("150000", "2000"),
         "-r",

@@ -3,6 +3,7 @@
 
 import { existsSync, readFileSync, writeFileSync } from "node:fs";
 import { join, resolve } from "node:path";
+import { setTimeout as sleep } from "node:timers/promises";
 import { afterEach, expect, onTestFinished, test, vi } from "vitest";
 import { testRedis } from "../../harness/api/library.ts";
 import { readResult } from "../../harness/results/store.ts";
@@ -46,7 +47,7 @@ test(
     expect(readFileSync(report, "utf8")).toContain("<title>running: ");
     const { exitCode, stderr } = await running;
     expect(readFileSync(report, "utf8")).not.toContain("runningAt");
-    expect(stderr).toMatch(/round 3 of 4 .* jobs\/min · acquire p50 .* · duplicates 0 \(no lock: \d+\)/);
+    expect(stderr).toMatch(/round 3 of 4 .* jobs\/min · recent acquires p50 .* · duplicates 0 \(no lock: \d+\)/);
     expect(stderr).toContain("Round 4 failed.");
     const result = readResult(folder);
     expect([exitCode, result.parts.shown, armOf(result, "lock").jobs.executed]).toEqual([1, 4, 4 * JOBS_PER_ROUND]);
@@ -58,9 +59,32 @@ test(
     expect(grewMb(1) - grewMb(0)).toBeGreaterThan(3);
     expect((await startHarness(["check"], cwd)).exitCode).toBe(1);
     expect((await startHarness(["replay", folder, "--virtual", "--dry-run"], cwd)).stdout).toContain("round 4:");
-    expect((await startHarness(["export", "--format", "hlog"], cwd)).exitCode).toBe(0);
+    const exported = await startHarness(["export", "--format", "hlog,csv"], cwd);
+    expect(exported.stderr).toContain("These events cover only round 4 of 4.");
+    expect(readFileSync(join(folder, "latencies.hlog"), "utf8").match(/^Tag=lock\/acquire,/gm)).toHaveLength(4);
   },
 );
+
+test("a round in which the whole run stood still is repeated, and --bail stops at a missed limit", LONG, async () => {
+  const flag = join(folderForTest(), "slow");
+  vi.stubEnv("SLOW_WHILE", flag);
+  const limit = ["--assert", "response.max<1min", "--assert", "acquire.max<1s", "--bail", "--rate", "300"];
+  const { folder, running, afterRounds } = startLongRun(...OWN_LOCK, ...limit, "--duration", "30d", "--no-sandbox");
+  await afterRounds(1);
+  await until(() => existsSync(join(folder, "running", "journals", "round2-arm1-orchestrator.ndjson")));
+  await sleep(8_000);
+  // The proxy and the workers go on, but the faults and the jobs stop with the orchestrator.
+  running.kill("SIGSTOP");
+  await sleep(20_000);
+  running.kill("SIGCONT");
+  await afterRounds(2);
+  writeFileSync(flag, "");
+  const { exitCode, stderr } = await running;
+  expect(stderr).toMatch(/Round 2 was set aside, and is repeated\. The whole run stood still for 2\d s/);
+  const { findings, assertions, parts } = readResult(folder);
+  expect(findings.filter(({ inherent }) => !inherent)).toEqual([]);
+  expect([exitCode, parts.planned, ...assertions.map(({ state }) => state)]).toEqual([1, 86_400, "held", "violated"]);
+});
 
 test.each([
   ["SIGTERM", "BullMQ", 143],

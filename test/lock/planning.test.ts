@@ -10,6 +10,7 @@ describe("a long run", () => {
     [{ duration: "1min" }, undefined, 20_000],
     [{ duration: "2min" }, 4, 30_000],
     [{ duration: "72h" }, 8_640, 30_000],
+    [{ duration: "31d" }, 89_280, 30_000],
     [{ duration: "1h", rate: "500/s" }, 240, 15_000],
     [{ duration: "1h", rate: "max" }, 720, 5_000],
     [{ duration: "1h", jobTime: "5s-40s", ttl: "60s" }, 18, 200_000],
@@ -45,6 +46,13 @@ describe("a long run", () => {
     const [, rate] = /Use --rate (\d+) or less/.exec(message);
     expect((await planLockRun({ rate, duration: "10min" })).parts.count).toBe(40);
   });
+});
+
+test.each([
+  [{ duration: "7d", rounds: "1", rate: "max" }, "too long for a run that is not split"],
+  [{ faults: "latency(at=0s, for=1us, every=2us)" }, "Use every=500us or more"],
+])("%j is refused", async (options, message) => {
+  await expect(planLockRun(options)).rejects.toMatchObject({ exitCode: 64, message: expect.stringContaining(message) });
 });
 
 describe("a limit", () => {

@@ -8,6 +8,7 @@ import { listOption, option, stringParser } from "../../core/config/option.ts";
 import { invalidOptionsError, messageOf, UsageError } from "../../core/errors.ts";
 import { refuseForeignFile } from "../../core/own-file.ts";
 import { makeFolders } from "../../core/storage-error.ts";
+import { tryOr } from "../../core/try-or.ts";
 import type { WholeHistory } from "../../history/export/binary.ts";
 import { type ExportFormat, exportFormats } from "../../history/export/registry.ts";
 import { histogramLog } from "../../results/histogram-log.ts";
@@ -70,6 +71,7 @@ export const command = defineCommand({
       }
       io.stdout(`${file}\n`);
     }
+    if (history) io.stderr(describePartialHistory(folder));
     return 0;
   },
 });
@@ -81,6 +83,16 @@ async function readWholeHistory(folder: string, io: CommandIo): Promise<WholeHis
   for (const { file, line } of torn)
     io.stderr(`The last line of ${file} (line ${line}) is incomplete, and was skipped.\n`);
   return { header, events: armRounds.flatMap((armRound) => armRound.events) };
+}
+
+/** A long run and a sweep store the events of only one round or step. Empty for other runs. */
+function describePartialHistory(folder: string): string {
+  const result = tryOr(() => readResult(folder), undefined);
+  if (result?.kind !== "lock") return "";
+  const { parts, sweep, simulated } = result;
+  const part = parts && parts.done > 1 && `${simulated ? "part" : "round"} ${parts.shown} of ${parts.done}`;
+  const stored = part || (sweep && "one step of the sweep");
+  return stored ? `These events cover only ${stored}. --format hlog has the latencies of the whole run.\n` : "";
 }
 
 function readLockResult(folder: string): LockResult {

@@ -21,7 +21,7 @@ export function describeLiveFigures({ arms }: LockPlan, figures: LiveFigures): s
   const baseline = withoutLock === undefined ? "" : ` (no lock: ${formatNumber(withoutLock)})`;
   return [
     `${formatNumber(Number(jobsPerMinute.toPrecision(3)))} jobs/min`,
-    `acquire ${describeLatency(acquiresMs)}`,
+    `recent acquires ${describeLatency(acquiresMs)}`,
     `duplicates ${ofLocks.join(" and ")}${baseline}`,
     ...active,
   ];

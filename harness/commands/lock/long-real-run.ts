@@ -1,5 +1,7 @@
 // Runs a long `harness lock` on real servers. Its first part is an ordinary run, with the trials, the search and the
-// benchmarks. Each later part is one round, which is judged and stored when it ends.
+// benchmarks. Each later part is one round, which is judged and stored when it ends. The latency benchmark is repeated
+// on the same workers, so that it shows what they have become.
+
 import { renameSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import { formatDuration, formatNumber, formatRunFolderPath, plural } from "../../../reports/format.ts";
@@ -8,18 +10,23 @@ import { collectGarbage } from "../../core/garbage.ts";
 import { withStorageErrors } from "../../core/storage-error.ts";
 import { HISTORY_FILE, storeHistory } from "../../history/journal.ts";
 import { readStoredHistory } from "../../history/read.ts";
-import { judgeAssertions } from "../../lock/assertions/judge.ts";
+import { reportUnrecoveredLocks } from "../../lock/benchmark/failures.ts";
 import { GrowthWatch } from "../../lock/long-run/growth.ts";
+import { LimitWatch } from "../../lock/long-run/limits.ts";
 import { LongRunRig, runsArmsConcurrently } from "../../lock/long-run/rig.ts";
 import type { LongRunPlan } from "../../lock/long-run/split.ts";
 import { LongRunTotals } from "../../lock/long-run/totals.ts";
 import { measureLoad } from "../../lock/result/round-facts.ts";
 import { JournalFollower } from "../../lock/run/live-figures.ts";
 import { prepareServerEnvironment } from "../../lock/run/run-servers.ts";
+import { isRestartWarning } from "../../lock/run/unplanned.ts";
+import type { AssertionResult } from "../../results/assertion-schema.ts";
+import { toSentence } from "../../results/causes.ts";
 import { withAssertionResults } from "../../results/figures/judged-assertion.ts";
 import { applyAcceptedFindings } from "../../results/known.ts";
 import type { LockResult, MemoryUse } from "../../results/lock-schema.ts";
 import { makeRunSubfolder, type RunFolder } from "../../results/store.ts";
+import { type Warning, warning } from "../../verdict/warnings.ts";
 import type { CommandIo } from "../io.ts";
 import type { Run } from "../run.ts";
 import { describeLiveFigures } from "./live-figures.ts";
@@ -34,6 +41,10 @@ import { includesTest } from "./tests.ts";
 const MAX_KEPT_FAILURES = 5;
 /** The subfolder in which the running part writes its journals. */
 const RUNNING_PART_FOLDER = "running";
+/** The load between two latency benchmarks. */
+const BENCHMARK_EVERY_MS = 600_000;
+/** More rounds than this may not be set aside: a few, and a share of those that counted. */
+const MAX_SET_ASIDE = { rounds: 3, share: 0.1 } as const;
 
 export async function runLongLockOnRealServers(
   parts: LongRunPlan,
@@ -58,7 +69,14 @@ class LongRealRun {
   private readonly startedMs = performance.now();
   /** The expected time at which the run ends, since its start. */
   private totalMs: number;
+  private readonly limits: LimitWatch;
+  /** What the run itself has to say, besides the warnings of its rounds. */
+  private readonly warnings = new Set<Warning>();
   private failures = 0;
+  private hasFailed = false;
+  private setAside = 0;
+  private benchmarkedAtMs = 0;
+  private activity = "running workers";
 
   constructor(parts: LongRunPlan, request: LockRequest, run: Run<"lock">, io: CommandIo) {
     const { plan } = request;
@@ -67,6 +85,7 @@ class LongRealRun {
     this.run = run;
     this.io = io;
     this.totals = new LongRunTotals(plan, parts.count);
+    this.limits = new LimitWatch(request.assertions ?? []);
     this.follower = new JournalFollower(plan);
     this.growth = includesTest(request.tests, "leaks") ? new GrowthWatch(plan) : undefined;
     const roundsPerPart = runsArmsConcurrently(plan, request) ? 1 : plan.arms.length;
@@ -74,21 +93,64 @@ class LongRealRun {
   }
 
   async record(): Promise<LockResult> {
-    const { parts, request, run, io } = this;
+    const { request, run, io } = this;
     const first = await runLockOnRealServers(request, run, this.ioOfFirstPart(), () => this.announce());
     if (run.interruption() !== undefined) return first;
-    this.totals.add(first, { isShown: true });
+    this.totals.add({ ...first, mishap: undefined }, { isShown: true, isRepeated: first.mishap !== undefined });
+    // The first part also has the trials, the search and the benchmarks, so it is kept, and one more round is added.
+    if (first.mishap !== undefined) {
+      this.totals.planned += 1;
+      this.setRoundAside(first.mishap, 1);
+    }
+    this.limits.addRound(first);
+    this.limits.keep(first.latency?.flatMap((benchmark) => this.limits.listMissesOf(benchmark)) ?? [], 0);
     if (this.hasNewFinding(first)) this.noteFailure(first);
     run.continueWith((reason) => this.result(reason));
-    run.save();
-    if (parts.count > 1 && !io.signal.aborted) await this.recordLaterParts();
+    this.announceNews();
+    if (this.goesOn() && !io.signal.aborted) await this.recordLaterParts();
     return this.result(run.interruption());
   }
 
   private result(interrupted: string | undefined): LockResult {
     const totals = { ...this.totals.result(interrupted), ...this.run.envelope() };
     const result = this.growth?.judge(totals) ?? totals;
-    return withAssertionResults(result, judgeAssertions(result, this.request.assertions ?? []));
+    const warnings = [...result.warnings, ...this.warnings];
+    return withAssertionResults({ ...result, warnings }, this.limits.judge(result));
+  }
+
+  private goesOn(): boolean {
+    const { request, totals } = this;
+    return totals.done < totals.planned && !this.hasTooManySetAside() && !(request.bail && this.hasFailed);
+  }
+
+  private hasTooManySetAside(): boolean {
+    return this.setAside > MAX_SET_ASIDE.rounds + MAX_SET_ASIDE.share * this.totals.done;
+  }
+
+  /** @param number the number that the round would have had */
+  private setRoundAside(mishap: string, number: number): void {
+    this.setAside += 1;
+    const line = `Round ${formatNumber(number)} was set aside, and is repeated. ${toSentence(mishap)}`;
+    this.io.progress.announce(line);
+    if (this.setAside <= MAX_SET_ASIDE.rounds) this.warnings.add(warning("lock: round set aside", line));
+    if (this.hasTooManySetAside())
+      this.totals.addDoubt({ message: `${plural(this.setAside, "round")} had to be set aside. ${mishap}` });
+  }
+
+  /** Says which leaks and limits have begun to fail, and stores the result. */
+  private announceNews(): void {
+    const { request, totals, growth, limits } = this;
+    const whole = totals.result(undefined);
+    const hasSeveralLocks = request.plan.arms.filter(({ role }) => role === "lock").length > 1;
+    const missed = limits.listNews(growth?.judge(whole) ?? whole);
+    const news = [
+      ...(growth?.listNews(whole) ?? []),
+      ...missed.map(({ arm, message }) => (hasSeveralLocks ? `${arm}: ${message}` : message)),
+    ];
+    for (const line of news) this.io.progress.announce(line);
+    // The user may have accepted a leak.
+    this.hasFailed ||= this.failures > 0 || (news.length > 0 && this.hasNewFinding(this.result(undefined)));
+    this.run.save();
   }
 
   private announce(): void {
@@ -134,10 +196,11 @@ class LongRealRun {
     const secondStartedMs = performance.now();
     this.totalMs = secondStartedMs - this.startedMs + (this.totalMs * (parts.count - 1)) / parts.count;
     try {
-      for (let part = 2; part <= parts.count && !rig.signal.aborted; part += 1) {
+      // A repeated round gets the next plan, because the servers may still have the keys of its jobs.
+      for (let part = 2; this.goesOn() && !rig.signal.aborted; part += 1) {
         await this.recordPart(parts.planOf(part), rig, startedAtMonotonicNs);
         const meanPartMs = (performance.now() - secondStartedMs) / (part - 1);
-        this.totalMs = secondStartedMs - this.startedMs + meanPartMs * (parts.count - 1);
+        this.totalMs = secondStartedMs - this.startedMs + meanPartMs * (parts.count - 1 + this.setAside);
       }
       if (rig.signal.aborted && !io.signal.aborted) run.breakOff(rig.signal.reason);
     } finally {
@@ -170,8 +233,13 @@ class LongRealRun {
         ...buildLockRunMetadata({ ...request, plan }, folder.writePlan(plan)),
         interrupted: isCutShort ? "The round was cut short." : undefined,
       };
+      if (!isCutShort && this.isBenchmarkDue(loadMs)) await this.repeatBenchmarks(plan, rig, totals.loadMs + loadMs);
       const result = await judgeStoredHistory(plan, history, meta, { benchmarkCrashes: rig.takeCrashes() });
       const isFailure = this.hasNewFinding(result);
+      if (inUse) this.growth?.add(result, inUse);
+      if (result.mishap !== undefined && !isFailure && !isCutShort)
+        return this.setRoundAside(result.mishap, totals.done + 1);
+      for (const line of result.warnings.filter(isRestartWarning)) this.io.progress.announce(line);
       // A round that was cut short replaces no complete one, unless it has the first failure.
       const isShown = this.failures === 0 && (isFailure || !isCutShort);
       if (isShown) result.plan = { ...result.plan, ...this.moveToRunFolder(plan, folder) };
@@ -181,13 +249,48 @@ class LongRealRun {
         holdfastRssBytes,
         memory,
       });
-      if (inUse) this.growth?.add(result, inUse);
-      for (const line of this.growth?.listNews(totals.result(undefined)) ?? []) this.io.progress.announce(line);
+      this.limits.addRound(result, isCutShort ? loadMs : undefined);
       if (isFailure) this.noteFailure(result, isShown ? undefined : folder);
-      run.save();
+      this.announceNews();
     } finally {
       rmSync(folder.path, { recursive: true, force: true });
     }
+  }
+
+  private isBenchmarkDue(roundLoadMs: number): boolean {
+    const { request, totals } = this;
+    const isLast = totals.done + 1 === totals.planned;
+    const sinceMs = totals.loadMs + roundLoadMs - this.benchmarkedAtMs;
+    return includesTest(request.tests, "latency") && (isLast || sinceMs >= BENCHMARK_EVERY_MS);
+  }
+
+  /** A long run has many benchmarks, so a miss counts only if the next one, which follows at once, has it too. */
+  private async repeatBenchmarks(plan: LockPlan, rig: LongRunRig, afterLoadMs: number): Promise<void> {
+    const { totals, limits } = this;
+    this.benchmarkedAtMs = afterLoadMs;
+    for (const { arm } of totals.result(undefined).latency ?? []) {
+      this.activity = `measuring the latency of ${arm}`;
+      const measure = async (): Promise<AssertionResult[]> => {
+        const { benchmark, warnings } = await rig.repeatBenchmark(plan, arm);
+        if (rig.signal.aborted) return [];
+        // An earlier benchmark must not stand in for one that the aged lock could not finish.
+        if (!benchmark) {
+          totals.addDoubt({ arm, message: warnings.join(" ") });
+          return [];
+        }
+        for (const reason of reportUnrecoveredLocks([benchmark])) totals.addDoubt(reason);
+        totals.replaceBenchmark({ ...benchmark, afterLoadMs });
+        this.growth?.addCalls(arm, benchmark.calls ?? 0);
+        return limits.listMissesOf(benchmark);
+      };
+      const missed = (await measure()).map(({ text }) => text);
+      if (missed.length > 0)
+        limits.keep(
+          (await measure()).filter(({ text }) => missed.includes(text)),
+          afterLoadMs,
+        );
+    }
+    this.activity = "running workers";
   }
 
   private moveToRunFolder(plan: LockPlan, from: RunFolder): ReturnType<RunFolder["writePlan"]> {
@@ -214,12 +317,12 @@ class LongRealRun {
   }
 
   private showProgress(): void {
-    const { request, parts, totals } = this;
+    const { request, totals } = this;
     // Reading a journal of `--rate max` would take processor time from what it measures.
     const isTimed = request.plan.load.kind === "max";
     this.io.progress.update({
-      phase: "running workers",
-      done: `round ${formatNumber(Math.min(totals.done + 1, parts.count))} of ${formatNumber(parts.count)}`,
+      phase: this.activity,
+      done: `round ${formatNumber(Math.min(totals.done + 1, totals.planned))} of ${formatNumber(totals.planned)}`,
       elapsedMs: performance.now() - this.startedMs,
       totalMs: this.totalMs,
       figures: [

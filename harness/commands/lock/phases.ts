@@ -21,6 +21,7 @@ import { WorkerModuleError } from "../../lock/run/worker-process.ts";
 import type { PlannedSweep } from "../../lock/sweep/steps.ts";
 import type { RedisInstallation } from "../../redis/find-system.ts";
 import { withFullStop } from "../../results/causes.ts";
+import type { BenchmarkCrash } from "../../results/lock-schema.ts";
 import type { RunFolder } from "../../results/store.ts";
 import type { CommandIo } from "../io.ts";
 import { listModulesForRemoteHost } from "../other-machines.ts";
@@ -60,6 +61,8 @@ interface PhaseOptions {
   folder: RunFolder;
   /** False: skip the locks' initial smoke test, because an earlier part of the sweep has passed it. */
   triesLocksFirst?: boolean;
+  /** The servers and warm workers that the steps of a sweep share. The caller closes them. */
+  shared?: RunResources | undefined;
   redis: RedisInstallation;
   environment: ServerEnvironment;
   io: CommandIo;
@@ -71,17 +74,19 @@ interface PlayedPhases {
   error?: unknown;
   hadServers: boolean;
   repeats: PlannedTrial[];
+  /** The crashes of workers in their warm-up, or between two rounds. */
+  crashes: BenchmarkCrash[];
   benchmarks?: BenchmarkResults;
   simulatedUse?: SimulatedUse;
 }
 
 /**
- * Runs the rounds and trials, stores their history, and then runs the benchmarks. All servers and workers have ended
- * when this returns.
+ * Runs the rounds and trials, stores their history, and then runs the benchmarks. All servers and workers that are not
+ * shared have ended when this returns.
  */
 export async function runRoundsAndBenchmarks(request: RealRunRequest, options: PhaseOptions): Promise<PlayedPhases> {
   const { plan, benchmarks = [] } = request;
-  const { run, folder, triesLocksFirst = true, redis, environment, io, search } = options;
+  const { run, folder, triesLocksFirst = true, shared, redis, environment, io, search } = options;
   const setup = {
     plan,
     runId: folder.id,
@@ -95,7 +100,7 @@ export async function runRoundsAndBenchmarks(request: RealRunRequest, options: P
   // A limit covers the calls of the rounds, which the trials and the search would delay.
   const areRoundsTimed = benchmarks.length === 0 || request.assertions?.some(isOnRoundTimings);
   const isConcurrent = !areRoundsTimed && canRunRoundsConcurrently(plan);
-  const played: PlayedPhases = { hadServers: false, repeats: [] };
+  const played: PlayedPhases = { hadServers: false, repeats: [], crashes: [] };
   let resources: RunResources | undefined;
   const over = new AbortController();
   const owner = { supervisor: setup.supervisor, signal: AbortSignal.any([io.signal, over.signal]) };
@@ -120,7 +125,8 @@ export async function runRoundsAndBenchmarks(request: RealRunRequest, options: P
 
   async function playRounds(): Promise<void> {
     const needs = { isSweep: request.sweep !== undefined, needsQueueServer: benchmarks.includes("throughput") };
-    resources = await startServersAndWorkerPool({ ...request, ...setup, ...needs, isConcurrent, redis, environment });
+    resources =
+      shared ?? (await startServersAndWorkerPool({ ...request, ...setup, ...needs, isConcurrent, redis, environment }));
     if (request.plan.topology === "external") await run.noteExternalRedis(resources.servers.topology.nodes[0]!);
     await runRounds({
       ...setup,
@@ -169,7 +175,8 @@ export async function runRoundsAndBenchmarks(request: RealRunRequest, options: P
   } finally {
     over.abort(new Error("the run has ended."));
     shown.end();
-    await resources?.close().catch(keepError);
+    played.crashes = resources?.standing?.takeCrashes() ?? [];
+    if (!shared) await resources?.close().catch(keepError);
   }
 }
 

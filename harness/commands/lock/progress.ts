@@ -36,13 +36,15 @@ export function showLockProgress(
   const rounds = { done: 0, total: plannedRounds.length };
   let benchmark: string | undefined;
   let hasBegun = false;
+  const isWarmedUp = plan.load.kind === "max";
   // Rounds without faults are timed, so nothing reads their journals while they run.
   const follower = isPerformanceOnly(plan) ? undefined : new JournalFollower(plan);
   follower?.follow(folder, plan);
 
   function describeStep(): Pick<ProgressState, "phase" | "done" | "figures"> {
     if (benchmark !== undefined) return { phase: benchmark };
-    if (!hasBegun) return { phase: "starting servers and workers" };
+    if (!hasBegun)
+      return { phase: isWarmedUp ? "starting and warming up the workers" : "starting servers and workers" };
     if (rounds.done === rounds.total) return { phase: "finishing the checks" };
     return {
       phase: "running workers",

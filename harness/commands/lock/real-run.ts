@@ -37,7 +37,7 @@ export async function runLockOnRealServers(
   onBegin?.();
 
   const search = await startBackgroundLockSearch(request, run, io);
-  const { error, hadServers, benchmarks, simulatedUse, repeats } = await runRoundsAndBenchmarks(request, {
+  const { error, hadServers, benchmarks, simulatedUse, repeats, crashes } = await runRoundsAndBenchmarks(request, {
     run,
     folder,
     redis,
@@ -63,7 +63,12 @@ export async function runLockOnRealServers(
     played,
     folder,
     { ...meta, tests, warnings: allWarnings, unknown: doubts },
-    { ...benchmarks, ...simulatedUse, explored },
+    {
+      ...benchmarks,
+      ...simulatedUse,
+      explored,
+      benchmarkCrashes: [...crashes, ...(benchmarks?.benchmarkCrashes ?? [])],
+    },
   );
 }
 

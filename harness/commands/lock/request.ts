@@ -83,6 +83,8 @@ export interface LockRequest extends ResolvedCommandOptions, RealRunRequest {
   lacksRedis?: true | undefined;
   /** The plans of the shorter runs into which a long run is split to bound its memory. Undefined for other runs. */
   parts?: LongRunPlan | undefined;
+  /** True: a long run stops at its first failure. */
+  bail?: boolean;
   /** Every test of every lock, with the reason if it is skipped. */
   tests: readonly LockTest[];
   /** The locks to search for defects in virtual time, in addition to running the planned jobs. */
@@ -133,6 +135,7 @@ export async function makeLockRequest(given: LockOptions, context: CommandReques
     plan,
     config: { ...request.config, ...decidedValues(plan), faults: faultTexts(values) },
     virtual: values.virtual,
+    bail: values.bail,
     parts,
     sweep,
     tests,

@@ -17,14 +17,17 @@ import type { Warning } from "../../verdict/warnings.ts";
 import type { LockRequest } from "./request.ts";
 
 export function buildLockRunMetadata(
-  { plan, config, replay, lacksRedis, tests, warnings = [] }: LockRequest,
+  { plan, config, replay, lacksRedis, tests, parts, virtual, warnings = [] }: LockRequest,
   storedPlan: { file: string; sha256: string },
-): Pick<LockRunMeta, "config" | "replay" | "lacksRedis" | "tests" | "plan"> & { warnings: Warning[] } {
+): Pick<LockRunMeta, "config" | "replay" | "lacksRedis" | "tests" | "plan" | "repeatsRounds"> & {
+  warnings: Warning[];
+} {
   return {
     config,
     replay,
     lacksRedis,
     tests,
+    repeatsRounds: parts !== undefined && !virtual,
     plan: { ...storedPlan, faultsText: formatPlannedFaults(plan, faultRegistry) },
     warnings: [...warnings, ...listPlanCaveats(plan)],
   };

@@ -1,9 +1,14 @@
 // Runs `harness lock --sweep`, which repeats the run for each value of an option, on real servers or in virtual time.
+
 import type { LockPlan } from "../../contracts/lock-plan.ts";
 import type { LockRunMeta } from "../../lock/judge-run.ts";
+import { type RunResources, startServersAndWorkerPool } from "../../lock/run/resources.ts";
+import type { ServerEnvironment } from "../../lock/run/run-servers.ts";
 import { prepareServerEnvironment } from "../../lock/run/run-servers.ts";
 import type { PlannedSweep } from "../../lock/sweep/steps.ts";
+import type { RedisInstallation } from "../../redis/find-system.ts";
 import type { LockResult } from "../../results/lock-schema.ts";
+import { isSweptUnderFaults } from "../../results/lock-schema.ts";
 import type { RunFolder } from "../../results/store.ts";
 import { SIMULATED } from "../../simulation/servers/server-faults.ts";
 import type { CommandIo } from "../io.ts";
@@ -30,6 +35,24 @@ export async function recordSweepRun(
   });
   const first = describe(request, run.folder);
   let triesLocksFirst = true;
+  let shared: RunResources | undefined;
+
+  /** A sweep of the load keeps its workers warm. In other sweeps, each step creates its locks with other settings. */
+  async function startShared(redis: RedisInstallation, environment: ServerEnvironment): Promise<RunResources> {
+    const workers = sweep.of === "workers" ? Math.max(...sweep.values!) : request.plan.workers;
+    return await startServersAndWorkerPool({
+      ...request,
+      plan: { ...request.plan, workers },
+      runId: run.folder.id,
+      temporaryFolder: await run.temporaryFolder(),
+      supervisor: await run.supervisor(),
+      signal: io.signal,
+      hosts: undefined,
+      isSweep: true,
+      redis,
+      environment,
+    });
+  }
 
   async function recordPart(plan: LockPlan, folder: RunFolder, partIo: CommandIo): Promise<LockResult> {
     const part = { ...request, plan };
@@ -40,7 +63,9 @@ export async function recordSweepRun(
         unknown: await storeSimulatedHistory(part, run, partIo, folder),
       });
     const environment = await prepareServerEnvironment(plan, redis, { supervisor: await run.supervisor() });
+    if (!isSweptUnderFaults(sweep.of) && !request.remote) shared ??= await startShared(redis, environment);
     const options = {
+      shared,
       run,
       folder,
       redis,
@@ -49,10 +74,10 @@ export async function recordSweepRun(
       search: undefined,
       triesLocksFirst,
     };
-    const { error } = await runRoundsAndBenchmarks(part, options);
+    const { error, crashes } = await runRoundsAndBenchmarks(part, options);
     if (error !== undefined) throw error;
     triesLocksFirst = false;
-    return await judgeHistory(plan, folder, meta);
+    return await judgeHistory(plan, folder, meta, { benchmarkCrashes: crashes });
   }
 
   return await recordSweep(sweep, {
@@ -62,5 +87,5 @@ export async function recordSweepRun(
     assertions: request.assertions ?? [],
     recordPart,
     unfinished: (interrupted) => makeUnfinishedLockResult(request, { ...first, ...run.envelope(), interrupted }),
-  });
+  }).finally(() => shared?.close());
 }

@@ -9,7 +9,13 @@ import { measureUntilSettled } from "../../lock/assertions/judge.ts";
 import { judgeSweep, judgeSweepStep } from "../../lock/assertions/of-sweep.ts";
 import { MAIN_BASELINE } from "../../lock/plan/plain-handler.ts";
 import { decideRunStatus } from "../../lock/result/status.ts";
-import { nextSweepStep, type PlannedSweep, roundMsForJobs, type SweepStep } from "../../lock/sweep/steps.ts";
+import {
+  nextCapacityCheck,
+  nextSweepStep,
+  type PlannedSweep,
+  roundMsForJobs,
+  type SweepStep,
+} from "../../lock/sweep/steps.ts";
 import { mergeRoundMetrics } from "../../results/add-figures.ts";
 import { assembleSweep, mergeSweepPoints } from "../../results/assemble-sweep.ts";
 import { hasGrowingBacklog } from "../../results/backlog.ts";
@@ -50,11 +56,10 @@ export async function recordSweep(sweep: PlannedSweep, tools: SweepRunContext): 
   const { run } = tools;
   const recorder = new SweepRecorder(sweep, tools);
   run.begin((reason) => recorder.result(reason));
-  for (
-    let step = nextSweepStep(sweep, []);
-    step && !tools.io.signal.aborted;
-    step = nextSweepStep(sweep, recorder.points)
-  ) {
+  const chooseStep = (): SweepStep | undefined =>
+    nextSweepStep(sweep, recorder.points) ??
+    nextCapacityCheck(sweep, recorder.points, tools.virtual ? "virtual" : "real");
+  for (let step = chooseStep(); step && !tools.io.signal.aborted; step = chooseStep()) {
     await recorder.measure(step);
     run.save();
   }
@@ -125,7 +130,15 @@ class SweepRecorder {
     const judge = () =>
       [...latest.values()].flatMap((point) => (mayRepeat && !hasGrowingBacklog(point) && point.assertions) || []);
     await measureUntilSettled(measureOnce, judge, this.tools.io.signal);
-    this.points = mergeSweepPoints([...this.points, ...latest.values()]);
+    if (!step.checksCapacity) {
+      this.points = mergeSweepPoints([...this.points, ...latest.values()]);
+      return;
+    }
+    // The short rounds stay, because a comparison pairs them with those of the same step in another sweep.
+    this.points = this.points.map((point) => {
+      const longer = point.value === step.value ? latest.get(point.name) : undefined;
+      return longer ? { ...longer, confirmedMs: longer.roundMs, roundMs: point.roundMs, rounds: point.rounds } : point;
+    });
   }
 
   /**
@@ -195,7 +208,8 @@ class SweepRecorder {
   /** Runs one sweep step, and returns the measurements of each lock and baseline. Empty if the step was interrupted. */
   private async runStep(step: SweepStep): Promise<SweepPoint[]> {
     const { value, roundMs } = step;
-    const plan = this.sweep.planOf(step);
+    const whole = this.sweep.planOf(step);
+    const plan = step.checksCapacity ? { ...whole, rounds: whole.rounds.slice(0, 1) } : whole;
     // A real round at a high rate has tens of thousands of jobs, so each round is judged separately to bound memory.
     const isWhole = this.tools.virtual || isSweptUnderFaults(this.sweep.of);
     const parts = isWhole ? [plan] : plan.rounds.map((round) => ({ ...plan, rounds: [round] }));
@@ -234,11 +248,15 @@ class SweepRecorder {
     }
   }
 
-  private withStepInProgress({ value, confirmation }: SweepStep): CommandIo {
+  private withStepInProgress({ value, confirmation, checksCapacity }: SweepStep): CommandIo {
     const { io } = this.tools;
     const { of, values } = this.sweep;
     const listed = values?.includes(value) ? ` (${values.indexOf(value) + 1} of ${values.length})` : "";
-    const place = confirmation ? ` (confirmation ${confirmation} of ${CONFIRMATIONS})` : listed;
+    const place = confirmation
+      ? ` (confirmation ${confirmation} of ${CONFIRMATIONS})`
+      : checksCapacity
+        ? " (longer round)"
+        : listed;
     const update: CommandIo["progress"]["update"] = (state) =>
       io.progress.update({
         ...state,

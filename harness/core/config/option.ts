@@ -187,11 +187,11 @@ function withVariables(word: string): string {
 }
 
 /** The parser for an option that takes a positive duration, such as `15s`. It returns ms. */
-export function durationParser(): OptionValueParser<number> {
+export function durationParser(maxMs?: number): OptionValueParser<number> {
   return {
     argument: "DURATION",
     parse(text) {
-      const ms = parseDurationMs(text);
+      const ms = parseDurationMs(text, { maxMs });
       if (ms <= 0) throw new UnitError(`${formatDurationMs(ms)} is too short: it must be greater than 0.`);
       return ms;
     },

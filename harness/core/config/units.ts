@@ -42,10 +42,11 @@ const quantity = /^([+-]?)(\d+(?:\.\d+)?(?:e[+-]?\d+)?|\.\d+)\s*([a-zµ]*)$/iu;
  * Parses a duration such as `250us`, `0.2ms`, `15s` or `72h` into ms. Every number except 0 needs a unit. A sign is
  * allowed only with `signed`.
  */
-export function parseDurationMs(text: string, options: { signed?: boolean } = {}): number {
+export function parseDurationMs(text: string, options: { signed?: boolean; maxMs?: number | undefined } = {}): number {
+  const { signed, maxMs = MAX_DURATION_MS } = options;
   const ms = readDurationMs(text, options);
-  if (!options.signed && ms > MAX_DURATION_MS) {
-    throw new UnitError(`"${text}" is too long: the maximum is ${formatDurationMs(MAX_DURATION_MS)}.`);
+  if (!signed && ms > maxMs) {
+    throw new UnitError(`"${text}" is too long: the maximum is ${formatDurationMs(maxMs)}.`);
   }
   if (Math.abs(ms) > FURTHEST_MS) {
     throw new UnitError(

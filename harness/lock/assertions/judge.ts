@@ -1,5 +1,6 @@
 // Judges the limits of `--assert`. A missed limit is violated, unless the machine could explain the miss. It is then
 // not tested.
+import { mergeRoundMetrics } from "../../results/add-figures.ts";
 import type { AssertionResult } from "../../results/assertion-schema.ts";
 import { isWithinLimit } from "../../results/figures/assertion.ts";
 import { findDecidingRow, judgeReading, type Reading } from "../../results/figures/judged-assertion.ts";
@@ -14,6 +15,7 @@ import {
 } from "../../results/figures/lock-figure.ts";
 import { MAX_MACHINE_FACTOR } from "../../results/figures/machine-delay.ts";
 import type { LockResult } from "../../results/lock-schema.ts";
+import { countExpectedAtMost } from "../../statistics/intervals.ts";
 import { MAIN_BASELINE } from "../plan/plain-handler.ts";
 import type { LockAssertion } from "./assertion.ts";
 import { isQuiet, QUIETER, readMissInRounds, readPreciseLatency } from "./latency.ts";
@@ -29,6 +31,39 @@ export function judgeAssertion(assertion: LockAssertion, arm: string, from: Lock
     return reading ? judgeReading(assertion, arm, { ...reading, where: describePlace(assertion, figure, from) }) : [];
   });
   return findDecidingRow(rows) ?? judgeReading(assertion, arm, { value: undefined });
+}
+
+/** Judges a limit on what the benchmarks have measured, without the rounds. */
+export const judgeBenchmark = (
+  assertion: LockAssertion,
+  arm: string,
+  measured: Pick<LockFigureSource, "latency" | "fullLoad">,
+): AssertionResult => judgeAssertion(assertion, arm, { arm: mergeRoundMetrics([]), lock: undefined, ...measured });
+
+/**
+ * Judges a limit on a few rounds of a long run. They are one of many samples, so they cannot confirm it.
+ * Returns undefined unless they miss it by more than chance and the machine explain.
+ */
+export function findMissInStretch(
+  assertion: LockAssertion,
+  arm: string,
+  from: LockFigureSource,
+  falseAlarmRate: number,
+): AssertionResult | undefined {
+  const figure = assertion.aggregates.find(
+    ({ figure }) => figure.phase === "rounds" && hasFigure(figure, from),
+  )?.figure;
+  if (!figure || (figure.type === "latency" && figure.showsMaximum)) return undefined;
+  if (figure.type === "latency" && from.arm.reference) {
+    const reading = readMissInRounds(assertion, figure, from, falseAlarmRate);
+    return reading && judgeReading(assertion, arm, { ...reading, where: describePlace(assertion, figure, from) });
+  }
+  if (figure.type === "count" && assertion.unit === "share") {
+    const { seen, n } = figure.read(from)!;
+    if (seen <= countExpectedAtMost(n, assertion.limit, falseAlarmRate)) return undefined;
+  }
+  const row = judgeAssertion(assertion, arm, from);
+  return row.state === "violated" ? row : undefined;
 }
 
 /** Says where a value was measured, if the figure's name leaves that open. */
@@ -117,7 +152,7 @@ const MAX_ATTEMPTS = 3;
 
 /** Repeats a measurement while the machine could explain its miss. A miss that it cannot explain is final. */
 export async function measureUntilSettled(
-  measure: () => Promise<void>,
+  measure: () => Promise<unknown>,
   judge: () => readonly AssertionResult[],
   signal: AbortSignal,
 ): Promise<void> {

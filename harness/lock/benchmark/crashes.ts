@@ -11,10 +11,21 @@ import { noCrashChecker } from "../checks/no-crash.ts";
 /** A journal that records nothing, and reports each crash of a worker with its last error. */
 export const watchWorkerCrashes = (startNs: bigint, onCrash: (error: string) => void): Journal => ({
   ...nullJournal(startNs),
-  record({ outcome, detail: { stderr = "", code, signal } = {} }) {
-    if (outcome === "crashed") onCrash(lastErrorLine(String(stderr)) || `it ended with ${signal ?? `code ${code}`}`);
+  record({ outcome, detail }) {
+    if (outcome === "crashed") onCrash(describeCrash(detail));
   },
 });
+
+/** The last error of a worker, or else how it ended. */
+export const describeCrash = ({ stderr = "", code, signal }: Record<string, unknown> = {}): string =>
+  lastErrorLine(String(stderr)) || `it ended with ${signal ?? `code ${code}`}`;
+
+const PLACES: Readonly<Record<BenchmarkCrash["benchmark"], string>> = {
+  latency: "in the latency benchmark",
+  throughput: "in the throughput benchmark",
+  "warm-up": "in its warm-up",
+  "between rounds": "between rounds",
+};
 
 export function judgeBenchmarkCrashes(crashes: readonly BenchmarkCrash[]): {
   findings: Finding[];
@@ -26,9 +37,7 @@ export function judgeBenchmarkCrashes(crashes: readonly BenchmarkCrash[]): {
       check: "hygiene",
       class: "unplanned exit",
       count: 1,
-      message: toSentence(
-        `A worker crashed ${benchmark === "between rounds" ? benchmark : `in the ${benchmark} benchmark`}: ${error}`,
-      ),
+      message: toSentence(`A worker crashed ${PLACES[benchmark]}: ${error}`),
       evidence: [],
     }),
   );

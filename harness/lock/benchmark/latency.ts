@@ -61,6 +61,8 @@ export interface LatencyBenchmarkConditions extends Pick<LockCallSchedule, "serv
   faults: readonly PlannedFault[];
   roundMs: number;
   workerCount: number;
+  /** True in the later benchmarks of a long run. They include the pause only if a limit needs it. */
+  isRepeat: boolean;
   /** How many samples the user's limits need of each phase. */
   neededSamples: Record<"latency" | "pause", number>;
   /**
@@ -87,7 +89,7 @@ export async function measureLatency(
   conditions: LatencyBenchmarkConditions,
   system: SystemUnderTest,
 ): Promise<MeasuredLatency> {
-  const { faults, roundMs, workerCount, neededSamples, isExternal, serverPids, timePings } = conditions;
+  const { faults, roundMs, workerCount, neededSamples, isRepeat, isExternal, serverPids, timePings } = conditions;
   const { workers, scale, nowNs, nextStartNs, signal } = phase;
 
   async function send(forMs: number, perSecond: number, catchUpMs = 0): Promise<TimedLockCycle[]> {
@@ -112,7 +114,7 @@ export async function measureLatency(
   const measured = await underFaults({ faults: jitter, system, signal }, async () => {
     const { cycles: warmUp } = await sendWithPings(
       WARM_UP_MS * Math.max(scale, 0.5),
-      isExternal ? CALLS_PER_SECOND : Number.POSITIVE_INFINITY,
+      isExternal || isRepeat ? CALLS_PER_SECOND : Number.POSITIVE_INFINITY,
     );
     const { cycles: settling } = await sendWithPings(SETTLE_MS * scale, CALLS_PER_SECOND);
     const perSecond = chooseCallsPerSecond([warmUp, settling]);
@@ -129,7 +131,7 @@ export async function measureLatency(
 
   async function measurePause(): Promise<Pick<MeasuredLatency, "underPause" | "stalledCalls">> {
     const pause = faults.find(({ name }) => name === "redis-pause" || (isExternal && name === "partition"));
-    if (pause?.forMs === undefined) return {};
+    if (pause?.forMs === undefined || (isRepeat && neededSamples.pause === 0)) return {};
     const { perSecond, stalledCalls } = measured;
     const phaseMs = pause.forMs + 2 * AROUND_PAUSE_MS;
     const withPause: PlannedFault[] = [...jitter, { ...pause, trigger: { kind: "at", atMs: AROUND_PAUSE_MS } }];

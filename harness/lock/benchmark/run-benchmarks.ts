@@ -7,7 +7,6 @@ import { isBuiltInWorkload } from "../../core/folders.ts";
 import { awaitWithTimeout, unlessAborted } from "../../core/waiting.ts";
 import { nullJournal } from "../../history/journal.ts";
 import { keyPrefixOf } from "../../redis/leftover-keys.ts";
-import { mergeRoundMetrics } from "../../results/add-figures.ts";
 import type { AssertionResult } from "../../results/assertion-schema.ts";
 import type { MeasurementPhase } from "../../results/figures/lock-figure.ts";
 import type { BenchmarkCrash, LatencyBenchmark, PeakThroughput } from "../../results/lock-schema.ts";
@@ -15,7 +14,7 @@ import { mean } from "../../statistics/quantiles.ts";
 import { type Warning, warning } from "../../verdict/warnings.ts";
 import type { LockAssertion } from "../assertions/assertion.ts";
 import { countSamplesForLimits, isMeasuredIn } from "../assertions/assertion.ts";
-import { judgeAssertion, measureUntilSettled } from "../assertions/judge.ts";
+import { judgeBenchmark, measureUntilSettled } from "../assertions/judge.ts";
 import { detectLockLanguage } from "../bridge/languages.ts";
 import { hasFixedLockKey } from "../call/call.ts";
 import {
@@ -34,7 +33,7 @@ import { LONG_USE_LIMIT_MS } from "./long-use.ts";
 import { type BenchmarkPhase, benchmarkDurationFactor } from "./phase.ts";
 import { measureThroughput } from "./throughput.ts";
 
-export type BenchmarkName = Exclude<BenchmarkCrash["benchmark"], "between rounds">;
+export type BenchmarkName = Exclude<BenchmarkCrash["benchmark"], "between rounds" | "warm-up">;
 
 export interface BenchmarkResults {
   latency: LatencyBenchmark[];
@@ -49,6 +48,8 @@ interface BenchmarkOptions extends WorkerSetup {
   signal: AbortSignal;
   /** The limits of `--assert`. A benchmark that does not keep its limits is repeated. */
   assertions?: readonly LockAssertion[] | undefined;
+  /** True for a repeat on workers that have been running. They need no warm-up, and must stay for the next round. */
+  isRepeat?: boolean;
   onStart(name: BenchmarkName, arm: string): void;
 }
 
@@ -60,6 +61,8 @@ const SINGLE_CALL_WAIT_NS = 5e9;
 const TIMEOUT_MS = 120_000;
 /** A worker that takes longer than this to close is not worth reusing. */
 const FINISH_MS = 1_000;
+/** The workers of a long run are worth the wait, because their age is what is measured. */
+const REPEAT_FINISH_MS = 30_000;
 
 /**
  * Above this, each worker does only a small share of the jobs at saturation, but its heap would grow as if it did them
@@ -99,6 +102,15 @@ export async function runBenchmarks(
   return results;
 }
 
+/** Repeats one lock's latency benchmark in a long run. @param options its workers, servers and latest plan */
+export async function repeatLatencyBenchmark(arm: string, options: BenchmarkOptions): Promise<BenchmarkResults> {
+  const results: BenchmarkResults = { latency: [], fullLoad: [], benchmarkCrashes: [], warnings: [] };
+  const step = planSteps(options.plan).find(({ name, armRound }) => name === "latency" && armRound.arm.name === arm);
+  const measure = async () => step && (await runStep(step, { ...options, isRepeat: true }, results));
+  await measureUntilSettled(measure, () => judgeLimits(["latency", "pause"], arm, options, results), options.signal);
+  return results;
+}
+
 /** Judges the limits on what these phases have measured of one lock. */
 function judgeLimits(
   phases: readonly MeasurementPhase[],
@@ -110,11 +122,9 @@ function judgeLimits(
   const [latency, fullLoad] = [results.latency.find(isOwn), results.fullLoad.find(isOwn)];
   // A benchmark that could not finish has given its warning, and would fail again.
   if (phases.includes("saturation") ? !fullLoad : !latency) return [];
-  // Without rounds, only the benchmarks' entries of a figure are judged.
-  const measured = { arm: mergeRoundMetrics([]), lock: undefined, latency, fullLoad };
   return assertions
     .filter((assertion) => phases.some((phase) => isMeasuredIn(assertion, phase)))
-    .map((assertion) => judgeAssertion(assertion, arm, measured));
+    .map((assertion) => judgeBenchmark(assertion, arm, { latency, fullLoad }));
 }
 
 /** Replaces a lock's entry from an earlier attempt. */
@@ -129,8 +139,9 @@ async function runStep(step: Step, options: BenchmarkOptions, results: Benchmark
   const { servers, signal, startedAtMonotonicNs } = options;
   options.onStart(name, arm);
   const workers = startWorkers(step, options);
+  const ofReference = options.isRepeat ? { ...options, startProcess: startWorkerProcess } : options;
   const reference =
-    name === "latency" ? startWorkersForRound(withOneWorker(armRound), options, "benchmark") : undefined;
+    name === "latency" ? startWorkersForRound(withOneWorker(armRound), ofReference, "benchmark") : undefined;
   const journal = watchWorkerCrashes(BigInt(startedAtMonotonicNs), (error) => {
     results.benchmarkCrashes.push({ arm, benchmark: name, error });
     workers.kill();
@@ -140,7 +151,7 @@ async function runStep(step: Step, options: BenchmarkOptions, results: Benchmark
     await unlessAborted(signal, workers.connect(journal));
     if (reference) {
       results.latency = withEntry(results.latency, await latencyOf(armRound, workers, reference, options));
-      await workers.finish(FINISH_MS);
+      await workers.finish(options.isRepeat ? REPEAT_FINISH_MS : FINISH_MS);
       return;
     }
     results.fullLoad = withEntry(results.fullLoad, await throughputOf(armRound, workers, options));
@@ -246,7 +257,7 @@ async function latencyOf(
   { timePings }: RoundWorkers,
   options: BenchmarkOptions,
 ): Promise<LatencyBenchmark> {
-  const { assertions = [] } = options;
+  const { assertions = [], isRepeat = false } = options;
   const { topology, network } = options.servers;
   const system = { workers: workers.targets, nodes: topology.nodes, topology, network };
   const pids = topology.nodes.flatMap(({ server }) => server?.pid ?? []);
@@ -256,13 +267,15 @@ async function latencyOf(
     faults: round.faults,
     roundMs: plan.roundMs,
     workerCount: plan.workers,
+    isRepeat,
     neededSamples: {
       latency: countSamplesForLimits(assertions, "latency"),
       pause: countSamplesForLimits(assertions, "pause"),
     },
     isExternal: plan.topology === "external",
   };
-  return { arm: arm.name, ...(await runPhase(workers, options, (phase) => measureLatency(phase, conditions, system))) };
+  const measured = await runPhase(workers, options, (phase) => measureLatency(phase, conditions, system));
+  return { arm: arm.name, ...measured, calls: (await workers.countCalls()).acquires };
 }
 
 async function throughputOf(
@@ -284,7 +297,7 @@ async function throughputOf(
  */
 async function runPhase<Measured>(
   workers: RoundWorkers,
-  { plan, servers, assertions = [], startedAtMonotonicNs, signal }: BenchmarkOptions,
+  { plan, servers, assertions = [], isRepeat, startedAtMonotonicNs, signal }: BenchmarkOptions,
   measure: (phase: BenchmarkPhase) => Promise<Measured>,
 ): Promise<Measured> {
   const nowNs = (): number => Number(process.hrtime.bigint() - BigInt(startedAtMonotonicNs));
@@ -299,7 +312,7 @@ async function runPhase<Measured>(
   async function measureWithAudit(): Promise<Measured> {
     const { countCalls } = workers;
     const system = { sendSingleCalls, countCalls, readKeyspace: () => readKeyspace(servers.topology.nodes), signal };
-    const finishAudit = plan.topology === "external" ? undefined : await startKeyspaceAudit(system);
+    const finishAudit = plan.topology === "external" || isRepeat ? undefined : await startKeyspaceAudit(system);
     return await measure({ workers, scale: benchmarkDurationFactor(plan), nowNs, nextStartNs, finishAudit, signal });
   }
 

@@ -1,4 +1,4 @@
-// Prepares the servers for the next round of a long run, and keeps as much of the lock's state as possible.
+// Prepares the servers for the next round of the same workers, and keeps as much of the lock's state as possible.
 import { Redis } from "ioredis";
 import { ioredisOptions, type LockNode } from "../../contracts/lock-adapter.ts";
 import type { LockPlan } from "../../contracts/lock-plan.ts";
@@ -30,8 +30,13 @@ export function listResetGaps(plan: LockPlan): string[] {
 /**
  * Makes the run's own servers keep their scripts between rounds, because a lock that stays connected has loaded them.
  * They also keep the lock's keys, so that leaked keys add up, except those that could block the next round.
+ * @param deletesKeys true to delete all keys, because the next round has the same jobs or names again
  */
-export function withGentleReset(servers: RunServers, plan: LockPlan): RunServers {
+export function withGentleReset(
+  servers: RunServers,
+  plan: LockPlan,
+  deletesKeys = plan.load.kind === "max",
+): RunServers {
   if (plan.topology === "external" || hasReplicas(plan)) return servers;
   const { ofWorkers, direct } = servers.queueNodes(plan);
   const queueNodes = { ofWorkers: { ...ofWorkers, db: QUEUE_DB }, direct: { ...direct, db: QUEUE_DB } };
@@ -41,7 +46,7 @@ export function withGentleReset(servers: RunServers, plan: LockPlan): RunServers
     async empty() {
       await flushDatabase(queueNodes.direct);
       for (const { admin } of servers.topology.nodes) {
-        if (plan.load.kind === "max") await admin.flushall();
+        if (deletesKeys) await admin.flushall();
         else if (reusesNames(plan)) await deleteLockKeys(admin);
       }
     },

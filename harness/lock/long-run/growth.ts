@@ -16,10 +16,16 @@ export class GrowthWatch {
   private readonly locks = new Map<string, LockGrowth>();
   /** The latest rate of each lock under `--rate max`. */
   private readonly cyclesPerMinute = new Map<string, number>();
+  private readonly benchmarkCalls = new Map<string, number>();
   private readonly announced = new Set<string>();
 
   constructor(plan: LockPlan) {
     this.plan = plan;
+  }
+
+  /** Counts a benchmark's calls towards the next readings. */
+  addCalls(arm: string, calls: number): void {
+    this.benchmarkCalls.set(arm, (this.benchmarkCalls.get(arm) ?? 0) + calls);
   }
 
   /** Adds the readings after a round, by the name of each lock and baseline. */
@@ -33,7 +39,9 @@ export class GrowthWatch {
       if (role !== "lock" || !own) continue;
       const calls = this.plan.load.kind === "open" ? jobs.executed : acquire.count;
       if (this.plan.load.kind === "max") this.cyclesPerMinute.set(name, (60_000 * calls) / roundMs);
-      this.growthOf(name).add({ calls, loadMs: roundMs }, own, baselineHeapBytes);
+      const allCalls = calls + (this.benchmarkCalls.get(name) ?? 0);
+      this.benchmarkCalls.delete(name);
+      this.growthOf(name).add({ calls: allCalls, loadMs: roundMs }, own, baselineHeapBytes);
     }
   }
 

@@ -1,21 +1,24 @@
 // The servers and workers on which the rounds of a long real run follow each other.
 import { join } from "node:path";
 import type { LockPlan } from "../../contracts/lock-plan.ts";
-import { lastErrorLine } from "../../core/errors.ts";
 import { makeFolders, withStorageErrors } from "../../core/storage-error.ts";
 import { awaitWithTimeout } from "../../core/waiting.ts";
 import { faultNamed } from "../../faults/registry.ts";
 import { JOURNALS_FOLDER } from "../../history/journal.ts";
 import { readInfoField } from "../../redis/server-info.ts";
-import type { BenchmarkCrash, MemoryUse } from "../../results/lock-schema.ts";
+import type { BenchmarkCrash, LatencyBenchmark, MemoryUse } from "../../results/lock-schema.ts";
 import { sum } from "../../statistics/sums.ts";
+import type { Warning } from "../../verdict/warnings.ts";
+import type { LockAssertion } from "../assertions/assertion.ts";
+import { repeatLatencyBenchmark } from "../benchmark/run-benchmarks.ts";
 import { ServerCensus } from "../leaks/server-census.ts";
-import { externalKillError } from "../messages.ts";
 import { listArmRounds, type PlannedArmRound, startWorkersForRound } from "../run/planned-rounds.ts";
+import type { EarlyEnd } from "../run/real-round.ts";
 import { runRealRound } from "../run/real-round.ts";
 import { type ServerSetOptions, startServerSets } from "../run/resources.ts";
-import { type EarlyEnd, earlyEnd } from "../run/run.ts";
+import { earlyEnd } from "../run/run.ts";
 import type { RunServers } from "../run/run-servers.ts";
+import { warmUpWorkers } from "../run/warm-up.ts";
 import type { StartWorkerProcess } from "../run/worker-process.ts";
 import { hasReplicas, keepsKeys, QUEUE_DB, withGentleReset } from "./gentle-reset.ts";
 import type { ResourcesInUse } from "./lock-growth.ts";
@@ -26,6 +29,7 @@ interface RigOptions extends ServerSetOptions {
   startedAtMonotonicNs: string;
   /** True to count what the locks leave behind. */
   countsResources: boolean;
+  assertions?: readonly LockAssertion[] | undefined;
 }
 
 /** A set of servers, with the id that prefixes its keys. */
@@ -54,7 +58,6 @@ export class LongRunRig {
   private readonly workers: StandingWorkers;
   private readonly end: EarlyEnd;
   private readonly censuses = new Map<Lane, ServerCensus>();
-  private crashes: BenchmarkCrash[] = [];
 
   static async start(options: RigOptions): Promise<LongRunRig> {
     const { plan, runId } = options;
@@ -73,12 +76,7 @@ export class LongRunRig {
       options,
       lanes.map(({ servers }) => servers),
     );
-    this.workers = new StandingWorkers(!hasReplicas(options.plan), ({ arm, worker }, exit) => {
-      const fromOutside = externalKillError(worker, exit);
-      if (fromOutside) return this.end.breakOff(fromOutside);
-      const error = lastErrorLine(exit.stderr) || `it ended with ${exit.signal ?? `code ${exit.code}`}`;
-      this.crashes.push({ arm: arm.name, benchmark: "between rounds", error });
-    });
+    this.workers = new StandingWorkers(!hasReplicas(options.plan), this.end.breakOff);
   }
 
   /** Aborted when the user stops the run, or with the error that ended it. */
@@ -98,9 +96,28 @@ export class LongRunRig {
     );
   }
 
+  /** Repeats the latency benchmark of a lock on its workers. Its crashes come from `takeCrashes`. */
+  async repeatBenchmark(
+    plan: LockPlan,
+    arm: string,
+  ): Promise<{ benchmark: LatencyBenchmark | undefined; warnings: Warning[] }> {
+    const lane = this.laneOf(plan.arms.findIndex(({ name }) => name === arm));
+    const { latency, benchmarkCrashes, warnings } = await repeatLatencyBenchmark(arm, {
+      ...this.options,
+      ...lane,
+      plan,
+      folder: this.options.temporaryFolder,
+      startProcess: this.startProcess,
+      signal: this.signal,
+      onStart() {},
+    });
+    for (const crash of benchmarkCrashes) this.workers.noteCrash(crash);
+    return { benchmark: latency[0], warnings };
+  }
+
   /** The crashes between rounds since the last call. */
   takeCrashes(): BenchmarkCrash[] {
-    return this.crashes.splice(0);
+    return this.workers.takeCrashes();
   }
 
   /** Reads the memory that each lock's workers and servers use between two rounds. */
@@ -149,6 +166,7 @@ export class LongRunRig {
 
   private async playRound(armRound: PlannedArmRound, lane: Lane, folder: string): Promise<void> {
     const setup = { ...this.options, ...lane, folder, startProcess: this.startProcess };
+    if (armRound.plan.load.kind === "max") await warmUpWorkers(armRound, this.workers, { ...setup, ...this.end });
     const workers = startWorkersForRound(armRound, setup);
     workers.broken.catch(this.end.breakOff);
     await runRealRound(armRound, { ...setup, ...this.end, workers, onPhase() {} });

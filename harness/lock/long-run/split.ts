@@ -2,7 +2,7 @@
 // So each part is an ordinary run with its own seed, which is judged when it ends, and of which only figures are kept.
 import { getHeapStatistics } from "node:v8";
 import type { LockPlan } from "../../contracts/lock-plan.ts";
-import { formatDurationMs, formatRate } from "../../core/config/units.ts";
+import { formatDurationMs, formatRate, MAX_DURATION_MS } from "../../core/config/units.ts";
 import { invalidOptionsError } from "../../core/errors.ts";
 import type { FaultPlan, PlanContext } from "../../faults/plan-language/fault-plan.ts";
 import type { LockOptionValues } from "../options.ts";
@@ -66,9 +66,14 @@ const BYTES_PER_EXECUTION = 8_000;
 /** Each job runs twice without a lock, besides once with each lock. */
 const BASELINES = 2;
 
-/** @throws UsageError if the jobs of one part are too many to be judged in Node's heap */
+/** @throws UsageError if one part is too long for a timer, or has too many jobs to be judged in Node's heap */
 export function refuseOversizedParts(values: LockOptionValues, parts: number, hasChosenRounds: boolean): void {
   const { rate, duration, lock } = values;
+  if (duration / parts > MAX_DURATION_MS)
+    throw invalidOptionsError(
+      `--duration ${formatDurationMs(duration)} is too long for a run that is not split into short rounds. ` +
+        `Use at most ${formatDurationMs(MAX_DURATION_MS)}, or remove --rounds, --sweep and --remote-workers.`,
+    );
   if (rate === "max") return;
   const maxJobs = getHeapStatistics().heap_size_limit / BYTES_PER_EXECUTION / (lock.length + BASELINES);
   const maxPerMinute = (partMs: number): number => Math.floor((maxJobs * 60_000) / partMs);

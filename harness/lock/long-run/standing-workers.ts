@@ -1,21 +1,22 @@
-import type { MemoryUse } from "../../results/lock-schema.ts";
+import type { BenchmarkCrash, MemoryUse } from "../../results/lock-schema.ts";
+import { describeCrash } from "../benchmark/crashes.ts";
 import type { Levels } from "../leaks/count.ts";
 import type { WorkerAssignment, WorkerExit } from "../messages.ts";
+import { externalKillError } from "../messages.ts";
 import { type ConnectedProcess, type StartWorkerProcess, startWorkerProcess } from "../run/worker-process.ts";
 
-type IdleExitListener = (assignment: WorkerAssignment, exit: WorkerExit) => void;
-
-/** Runs each worker of a long run in the same process in every round, so that a leak shows. */
+/** Runs each worker in the same process in every round, so that its code stays warm, and a leak shows. */
 export class StandingWorkers {
   /** The processes that wait for their next round, by lock and worker. */
   private readonly idle = new Map<string, { arm: string; process: ConnectedProcess }>();
   private readonly keepsLock: boolean;
-  private readonly onIdleExit: IdleExitListener;
+  private readonly onKilled: ((error: Error) => void) | undefined;
+  private readonly crashes: BenchmarkCrash[] = [];
 
-  /** @param onIdleExit called if a process ends between two rounds, where no journal records it */
-  constructor(keepsLock: boolean, onIdleExit: IdleExitListener) {
+  /** @param onKilled called if another program kills a process between two rounds */
+  constructor(keepsLock: boolean, onKilled?: (error: Error) => void) {
     this.keepsLock = keepsLock;
-    this.onIdleExit = onIdleExit;
+    this.onKilled = onKilled;
   }
 
   readonly start: StartWorkerProcess = (options) => {
@@ -30,11 +31,31 @@ export class StandingWorkers {
       recycle: (process) => {
         this.idle.set(key, { arm: assignment.arm.name, process });
         process.onExit = (exit) => {
-          if (this.idle.delete(key)) this.onIdleExit(assignment, exit);
+          if (this.idle.delete(key)) this.noteIdleExit(assignment, exit);
         };
       },
     });
   };
+
+  /** Whether a lock's first workers all wait for their next round. */
+  hasWorkers(arm: string, count: number): boolean {
+    return Array.from({ length: count }, (_, index) => `${arm}\n${index + 1}`).every((key) => this.idle.has(key));
+  }
+
+  noteCrash(crash: BenchmarkCrash): void {
+    this.crashes.push(crash);
+  }
+
+  /** The crashes that no history records, since the last call. */
+  takeCrashes(): BenchmarkCrash[] {
+    return this.crashes.splice(0);
+  }
+
+  private noteIdleExit({ arm, worker }: WorkerAssignment, exit: WorkerExit): void {
+    const fromOutside = externalKillError(worker, exit);
+    if (fromOutside) this.onKilled?.(fromOutside);
+    else this.noteCrash({ arm: arm.name, benchmark: "between rounds", error: describeCrash({ ...exit }) });
+  }
 
   /** The memory of a lock's largest idle worker. Undefined if none answers. */
   async readMemory(arm: string): Promise<Pick<MemoryUse, "workerHeapBytes" | "workerRssBytes"> | undefined> {

@@ -9,6 +9,7 @@ export interface TimelineEntry {
   holdfastRssBytes?: number | undefined;
   arms: {
     name: string;
+    isLock: boolean;
     executed: number;
     duplicated: number;
     lost: number;
@@ -37,11 +38,14 @@ export class Timeline {
     this.parts += 1;
   }
 
-  /** The points as a result stores them: with percentiles instead of histograms, so that the report stays small. */
+  /** The points as a result stores them. Only the locks keep their histograms, so that the report stays small. */
   points(): LongRunPoint[] {
     return this.entries.map(({ arms, ...point }) => ({
       ...point,
-      arms: arms.map(({ acquire: { hdr: _, ...acquire }, ...arm }) => ({ ...arm, acquire })),
+      arms: arms.map(({ isLock, acquire: { hdr, ...acquire }, ...arm }) => ({
+        ...arm,
+        acquire: isLock ? { ...acquire, hdr } : acquire,
+      })),
     }));
   }
 }

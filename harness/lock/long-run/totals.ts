@@ -2,7 +2,7 @@
 import type { LockPlan } from "../../contracts/lock-plan.ts";
 import { mergeRoundMetrics } from "../../results/add-figures.ts";
 import { mergeFindingLists } from "../../results/causes.ts";
-import type { LockResult, MemoryUse } from "../../results/lock-schema.ts";
+import type { LatencyBenchmark, LockResult, MemoryUse } from "../../results/lock-schema.ts";
 import { mergeDuplicateStatistics } from "../../results/unite-rounds.ts";
 import { rateOverRounds } from "../../statistics/intervals.ts";
 import { decidePassedOrUntested } from "../../verdict/evidence.ts";
@@ -16,6 +16,8 @@ import { Timeline } from "./timeline.ts";
 export interface PartFacts {
   /** True if the run folder has this part's plan and history, so that the report shows its rounds and faults. */
   isShown: boolean;
+  /** True if another part makes up for this one, so that what it failed to test is no doubt. */
+  isRepeated?: boolean | undefined;
   /** How long the part's load lasted, if it was cut short. */
   loadMs?: number | undefined;
   holdfastRssBytes?: number | undefined;
@@ -28,14 +30,14 @@ const SIGNS_OF_WORK = ["grants", "jobs", "calls"];
 
 export class LongRunTotals {
   private readonly plan: LockPlan;
-  private readonly planned: number;
+  planned: number;
   private readonly timeline = new Timeline();
   /** The first reason for each property that some part left inconclusive. */
   private readonly doubts = new Map<string, InconclusiveReason>();
   /** The first part, with the figures, findings and properties of all parts. */
   private merged: LockResult | undefined;
   private shown: { result: LockResult; part: number } | undefined;
-  private loadMs = 0;
+  loadMs = 0;
   done = 0;
 
   /** @param plan the plan of the first part */
@@ -47,15 +49,17 @@ export class LongRunTotals {
   add(result: LockResult, facts: PartFacts): void {
     const { loadMs = result.plan.roundMs * result.plan.rounds, holdfastRssBytes, memory } = facts;
     this.done += 1;
-    const part = { ...result, properties: result.properties.flatMap((row) => this.weigh(row, result)) };
+    const rows = result.properties.filter((row) => !(facts.isRepeated && row.state === "not tested" && row.missing));
+    const part = { ...result, properties: rows.flatMap((row) => this.weigh(row, result)) };
     this.merged = this.merged ? mergeParts(this.merged, part, [this.loadMs, loadMs]) : part;
     this.loadMs += loadMs;
     if (facts.isShown) this.shown = { result, part: this.done };
     this.timeline.add({
       loadMs,
       holdfastRssBytes,
-      arms: result.arms.map(({ name, jobs: { executed, duplicated, lost }, acquireOutsideFaults: acquire }) => ({
+      arms: result.arms.map(({ name, role, jobs: { executed, duplicated, lost }, acquireOutsideFaults: acquire }) => ({
         name,
+        isLock: role === "lock",
         executed,
         duplicated,
         lost,
@@ -63,6 +67,20 @@ export class LongRunTotals {
         memory: memory?.get(name),
       })),
     });
+  }
+
+  /** Replaces a lock's latency benchmark with a later one. What only the first one measures stays. */
+  replaceBenchmark(later: LatencyBenchmark): void {
+    const { merged } = this;
+    const latency = merged?.latency?.map((one) =>
+      one.arm === later.arm ? { ...one, ...later, audit: one.audit } : one,
+    );
+    this.merged = merged && { ...merged, latency };
+  }
+
+  /** Keeps the run from passing. */
+  addDoubt(reason: InconclusiveReason): void {
+    this.doubts.getOrInsert(`${reason.arm}\n${reason.property}`, reason);
   }
 
   /** Figures, findings and verdict are those of all parts so far. Rounds and faults are those of the shown part. */
@@ -108,7 +126,7 @@ export class LongRunTotals {
       return [decidePassedOrUntested({ arm, name }, { claim: "lock: jobs", evidence: { jobs } })];
     }
     if (missing === undefined || missing.some((unit) => SIGNS_OF_WORK.includes(unit)))
-      this.doubts.getOrInsert(`${arm}\n${name}`, {
+      this.addDoubt({
         arm,
         property: name,
         message: `In ${simulated ? "part" : "round"} ${this.done}: ${message}`,

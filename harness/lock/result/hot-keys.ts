@@ -42,7 +42,7 @@ export const measureLockWaitsNs = (round: LockRound): number[] =>
 
 const firstCallNs = ({ acquires, last }: JobExecution): number => (acquires[0]?.invoke ?? last).atNs;
 
-/** How long an execution waited for its lock. Without a grant, the wait lasts until its last call or its worker ends. */
+/** How long an execution waited for its lock. Without a grant, that is until its last call or its worker ends. */
 function findWait(round: LockRound, execution: JobExecution): TimeSpan {
   const { acquires } = execution;
   const endNs = (acquires.find(isGranted) ?? acquires.at(-1))?.end?.atNs ?? processOrRoundEndNs(round, execution);

@@ -131,7 +131,7 @@ function spanUntilFreed({ startNs, endNs, execution }: LockHold, ttlNs: number):
   return { startNs, endNs: released?.atNs ?? endNs + ttlNs };
 }
 
-/** Returns a predicate for whether a call overlapped a pause or an outage, or the time that its worker took to recover. */
+/** Returns a predicate for whether a call overlapped a pause, an outage, or its worker's recovery from one. */
 function createPauseDetector(index: RoundIndex, acquires: readonly TimedAcquire[]): (call: TimedCall) => boolean {
   const windows = faultWindows(index).filter(isInterruptingFault);
   const burstEndsNs = findBurstEnds(index, windows, acquires);

@@ -1,4 +1,5 @@
 // Connects one round to real servers: its queues, effect logs, journals and command trace.
+
 import { unlessAborted } from "../../core/waiting.ts";
 import { type Journal, journalPath, openJournal } from "../../history/journal.ts";
 import { startRedisCommandTrace, type TraceRecorder } from "../trace/node-trace.ts";
@@ -14,14 +15,19 @@ import {
 import { watchCpuUtilization } from "./processors.ts";
 import type { RunServers } from "./run-servers.ts";
 import { hasOnlyWorkloadCommands, readServerCounters } from "./server-counters.ts";
+import { recordRestarts, watchStandstills } from "./unplanned.ts";
 import type { RoundWorkers } from "./worker-process.ts";
 
-interface RealRoundOptions extends WorkerSetup {
+export interface EarlyEnd {
+  /** Aborts when the caller cancels the run, or when `breakOff` ends it after an error. */
+  signal: AbortSignal;
+  /** Ends the run early, for this reason. */
+  breakOff(error: unknown): void;
+}
+
+interface RealRoundOptions extends WorkerSetup, EarlyEnd {
   workers: RoundWorkers;
   finishGraceMs?: number;
-  signal: AbortSignal;
-  /** Ends the whole run with this error. */
-  breakOff(error: unknown): void;
   onPhase(phase: ArmRoundPhase): void;
 }
 
@@ -51,9 +57,14 @@ export async function runRealRound(armRound: PlannedArmRound, options: RealRound
     await unlessAborted(signal, workers.load());
     await unlessAborted(signal, servers.empty());
     const { main, companions } = planJobHandlers(armRound, options);
+    const handler = await openHandler(main);
+    const others = await Array.fromAsync(companions.values().map(openHandler));
+    const usersNodes = plan.topology === "external" && arm.role === "lock" ? servers.topology.nodes : [];
+    await recordRestarts(usersNodes, handler.journal);
+    using _ = watchStandstills(opened.map(({ journal }) => journal));
     await runArmRound({
-      ...(await openHandler(main)),
-      companions: await Array.fromAsync(companions.values().map(openHandler)),
+      ...handler,
+      companions: others,
       plan,
       finishGraceMs,
       arm,
@@ -71,7 +82,7 @@ export async function runRealRound(armRound: PlannedArmRound, options: RealRound
         network: servers.network,
         measuresFailovers: true,
       },
-      answers: servers.answers,
+      answers: () => servers.answers().then(() => recordRestarts(usersNodes, handler.journal)),
     });
   } finally {
     workers.kill();

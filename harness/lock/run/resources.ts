@@ -1,12 +1,16 @@
 // The servers and worker processes that all phases of a lock run share.
+
 import assert from "node:assert/strict";
 import { mkdirSync } from "node:fs";
 import { join } from "node:path";
 import type { LockPlan } from "../../contracts/lock-plan.ts";
+import { isPerformanceOnly } from "../../contracts/lock-plan.ts";
 import { isBridged } from "../../contracts/module-ref.ts";
 import { isBuiltInWorkload } from "../../core/folders.ts";
 import { unlessAborted } from "../../core/waiting.ts";
 import { keyPrefixOf } from "../../redis/leftover-keys.ts";
+import { hasReplicas, withGentleReset } from "../long-run/gentle-reset.ts";
+import { StandingWorkers } from "../long-run/standing-workers.ts";
 import type { RemoteHosts } from "../remote/hosts.ts";
 import { runsAllArmsTogether } from "./planned-rounds.ts";
 import { type RunServers, type RunServersOptions, startRunServers } from "./run-servers.ts";
@@ -17,6 +21,8 @@ export interface RunResources {
   servers: RunServers;
   spareServers: readonly RunServers[];
   startProcess: StartWorkerProcess;
+  /** Present if the rounds measure performance, and so keep their workers. */
+  standing: StandingWorkers | undefined;
   /**
    * Closes all but one set of servers and workers, because even idle servers wake up often enough to skew a benchmark.
    */
@@ -30,13 +36,15 @@ export interface ServerSetOptions extends Omit<RunServersOptions, "keyPrefix"> {
 
 interface ResourceOptions extends ServerSetOptions {
   hosts: RemoteHosts | undefined;
-  /**
-   * True in a parameter sweep. Its rounds may overload the machine, so they neither overlap nor reuse worker processes.
-   */
+  /** True in a parameter sweep. Its rounds may overload the machine, so they do not overlap. */
   isSweep: boolean;
   /** See `canRunRoundsConcurrently`. */
   isConcurrent?: boolean;
 }
+
+/** Whether a run measures only performance at its limit: with `--rate max`, or in a sweep of the load. */
+const keepsWorkers = ({ plan, hosts, isSweep }: Pick<ResourceOptions, "plan" | "hosts" | "isSweep">): boolean =>
+  hosts === undefined && isPerformanceOnly(plan) && (plan.load.kind === "max" || isSweep);
 
 export async function startServersAndWorkerPool(options: ResourceOptions): Promise<RunResources> {
   const { plan, hosts, isSweep, runId } = options;
@@ -46,10 +54,12 @@ export async function startServersAndWorkerPool(options: ResourceOptions): Promi
   const [servers, ...spareServers] = opened;
   assert(servers, "a run has at least one set of servers");
   const pool = createWorkerPool(undefined, canReuseWorkerProcess);
+  const standing = keepsWorkers(options) ? new StandingWorkers(!hasReplicas(plan)) : undefined;
   return {
-    servers,
+    servers: standing ? withGentleReset(servers, plan, true) : servers,
     spareServers,
-    startProcess: sharesResources ? pool.start : startWorkerProcess,
+    standing,
+    startProcess: standing?.start ?? (sharesResources ? pool.start : startWorkerProcess),
     async closeSpares() {
       // Keep one extra process to send the latency benchmark's reference PINGs.
       pool.shrinkTo(plan.workers + 1);
@@ -57,6 +67,7 @@ export async function startServersAndWorkerPool(options: ResourceOptions): Promi
     },
     async close() {
       pool.close();
+      standing?.close();
       await Promise.all(opened.splice(0).map((one) => one.close()));
     },
   };

@@ -5,6 +5,7 @@ import { isBuiltInWorkload } from "../../core/folders.ts";
 import { makeFolders, withStorageErrors } from "../../core/storage-error.ts";
 import { unlessAborted } from "../../core/waiting.ts";
 import { JOURNALS_FOLDER } from "../../history/journal.ts";
+import type { StandingWorkers } from "../long-run/standing-workers.ts";
 import type { ArmRoundPhase } from "./arm-round.ts";
 import {
   listTrialRounds,
@@ -13,9 +14,10 @@ import {
   startWorkersForRound,
   type WorkerSetup,
 } from "./planned-rounds.ts";
-import { runRealRound } from "./real-round.ts";
+import { type EarlyEnd, runRealRound } from "./real-round.ts";
 import type { RunServers } from "./run-servers.ts";
-import { type RoundWorkers, WorkerModuleError } from "./worker-process.ts";
+import { warmUpWorkers } from "./warm-up.ts";
+import { type RoundWorkers, startWorkerProcess, WorkerModuleError } from "./worker-process.ts";
 
 /** Reported whenever a round enters a phase. Several rounds can run concurrently. */
 export interface LockRunProgress {
@@ -29,6 +31,8 @@ export interface RunRoundsOptions extends WorkerSetup {
   plan: LockPlan;
   /** Ends the run early: the load stops, the faults are healed, and what was recorded is kept. */
   signal: AbortSignal;
+  /** Present if the workers stay from round to round. They are warmed up first. */
+  standing?: StandingWorkers | undefined;
   /** Further sets of servers, on which other rounds can run at the same time. */
   spareServers?: readonly RunServers[] | undefined;
   /**
@@ -82,7 +86,7 @@ function occupy(set: ServerSet, work: Promise<void>): void {
  * @throws Error when the run could not go on. What was recorded until then stays in the journals
  */
 export async function runRounds(options: RunRoundsOptions): Promise<void> {
-  const { plan, folder, moreTrials } = options;
+  const { plan, folder, standing, moreTrials } = options;
   withStorageErrors(folder, () => makeFolders(join(folder, JOURNALS_FOLDER)));
   const plannedRounds = orderArmRounds(plan, options.isConcurrent);
   if (plannedRounds.length === 0) throw new Error("the plan has no rounds");
@@ -91,8 +95,10 @@ export async function runRounds(options: RunRoundsOptions): Promise<void> {
   const scheduler = new RoundScheduler({ ...options, signal, breakOff });
   try {
     scheduler.add(plannedRounds);
-    scheduler.startFirstWorkers();
+    if (!standing) scheduler.startFirstWorkers();
     if (options.triesLocksFirst) await tryLocks(plannedRounds, options);
+    for (const armRound of plannedRounds.filter(({ round }) => round === plan.rounds[0]))
+      if (standing && !signal.aborted) await warmUpWorkers(armRound, standing, { ...options, signal, breakOff });
     await scheduler.beginAll();
     if (moreTrials && !signal.aborted) scheduler.add(listTrialRounds(await unlessAborted(signal, moreTrials())));
     await scheduler.beginAll();
@@ -103,13 +109,6 @@ export async function runRounds(options: RunRoundsOptions): Promise<void> {
     await scheduler.close();
   }
   if (!options.signal.aborted) signal.throwIfAborted();
-}
-
-export interface EarlyEnd {
-  /** Aborts when the caller cancels the run, or when `breakOff` ends it after an error. */
-  signal: AbortSignal;
-  /** Ends the run early, for this reason. */
-  breakOff(error: unknown): void;
 }
 
 /** Creates the signal that aborts a run on the caller's request, on an error, or when a required process dies. */
@@ -263,7 +262,9 @@ async function tryLocks(plannedRounds: readonly PlannedArmRound[], options: RunR
   await Promise.all(
     locks.map(async (armRound) => {
       const alone = { ...armRound, plan: { ...armRound.plan, workers: 1 }, companions: [] };
-      const workers = startWorkersForRound(alone, options, "first-try");
+      // A standing worker that had only tried its lock would count as warm.
+      const setup = options.standing ? { ...options, startProcess: startWorkerProcess } : options;
+      const workers = startWorkersForRound(alone, setup, "first-try");
       try {
         await workers.load();
         await workers.connect(undefined, FIRST_CREATION_MS);

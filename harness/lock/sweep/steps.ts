@@ -11,6 +11,8 @@ export interface SweepStep {
   roundMs: number;
   /** Set for a run that confirms a chosen TTL. Each number, from 1, stands for another seed. */
   confirmation?: number;
+  /** True for the one longer round that checks a lock's highest sustained rate. */
+  checksCapacity?: boolean;
 }
 
 export interface PlannedSweep {
@@ -84,6 +86,28 @@ export function nextSweepStep(sweep: PlannedSweep, points: readonly SweepPoint[]
   // Use the job duration at the lowest rate, which includes the least waiting.
   const forJobsMs = roundMsForJobs(due.map(({ own }) => own[0]!));
   return { value, arms, roundMs: Math.max(shortestRoundMs(value, sweep), forJobsMs) };
+}
+
+/** A step's short rounds can be served from a rate limiter's burst, or end before a slow backlog shows. */
+const CAPACITY_ROUND = { ms: 10_000, maxJobs: { real: 36_000, virtual: 3_000 } } as const;
+
+/** The longer round for the next lock whose highest sustained rate rests only on short ones. */
+export function nextCapacityCheck(
+  { of, minJobsPerRound }: PlannedSweep,
+  points: readonly SweepPoint[],
+  time: keyof typeof CAPACITY_ROUND.maxJobs,
+): SweepStep | undefined {
+  if (of !== "rate") return undefined;
+  const steps = [...groupSweepPointsByLock(points)].flatMap(([arm, own]): SweepStep[] => {
+    const held = own.find(({ value }) => value === findSaturationPoint(own).heldPerSecond);
+    if (held?.role !== "lock" || held.confirmedMs !== undefined || held.roundMs >= CAPACITY_ROUND.ms) return [];
+    const { value, roundMs, rounds } = held;
+    const affordableMs = Math.min(CAPACITY_ROUND.ms, (1_000 * CAPACITY_ROUND.maxJobs[time]) / value);
+    const forLimitsMs = (1_000 * minJobsPerRound * rounds.length) / value;
+    const longerMs = Math.ceil(Math.max(affordableMs, forLimitsMs, 2 * roundMs));
+    return [{ value, arms: [arm], roundMs: longerMs, checksCapacity: true }];
+  });
+  return steps[0];
 }
 
 /**

@@ -1,4 +1,4 @@
-// Every figure of a lock run. The screen, the reports, `--assert`, `harness compare` and the exports all read this list.
+// Every figure of a lock run. The screen, the reports, `--assert`, `harness compare` and the exports read this list.
 //
 // Entries share a name if several phases or loads measure the same thing. A limit then covers all of them.
 
@@ -43,12 +43,12 @@ export const commandsPerJob = (figures: ArmFigures): number | undefined =>
 
 /**
  * The rate that the workers sustained. A count of the jobs finished during the load would be too low, because it omits
- * those that are still running. That count is used only if the backlog was not measured.
+ * those that are still running. That count is used only for a single round, or if the backlog was not measured.
  */
 function sustainedPerMin({ result, arm }: LockFigureSource): number | undefined {
   const { backlog, jobs } = arm;
-  if (!result || jobs.offered === 0) return undefined;
-  if (!backlog || (result.status === "interrupted" && !result.parts)) return arm.throughputPerMin;
+  if (jobs.offered === 0) return undefined;
+  if (!result || !backlog || (result.status === "interrupted" && !result.parts)) return arm.throughputPerMin;
   // If the backlog grew, estimate the started jobs from it. Double the count, because the backlog covers only the
   // middle half of each round.
   const begun = hasGrowingBacklog(arm) ? 2 * Math.max(0, backlog.arrived - backlog.grewBy) : jobs.executed;

@@ -1,8 +1,9 @@
 // Calls a lock's module as `--rate max --call` does, without Holdfast: IN_FLIGHT concurrent cycles, with the socket
-// writes of each event loop turn combined. Prints the cycles per second. Arguments: PORT IN_FLIGHT SECONDS.
+// writes of each event loop turn combined. Prints the cycles per second. Arguments:
+// PORT IN_FLIGHT SECONDS WARM_UP_SECONDS.
 import { Socket } from "node:net";
 
-const [port, inFlight, seconds] = process.argv.slice(2).map(Number);
+const [port, inFlight, seconds, warmUpSeconds] = process.argv.slice(2).map(Number);
 process.env.REDIS_URL = `redis://127.0.0.1:${port}`;
 
 const { write } = Socket.prototype;
@@ -14,10 +15,9 @@ Socket.prototype.write = function (...args) {
   return write.apply(this, args);
 };
 const { acquire, release } = await import("./set-nx-as-written.mjs");
-await release("warm-up", await acquire("warm-up", 1));
 
 let cycles = 0;
-const startMs = performance.now();
+const startMs = performance.now() + warmUpSeconds * 1000;
 const endMs = startMs + seconds * 1000;
 await Promise.all(Array.from({ length: inFlight }, (_, lane) => runLane(lane)));
 process.stdout.write(`${(cycles * 1000) / (performance.now() - startMs)}\n`, () => process.exit());
@@ -26,6 +26,6 @@ async function runLane(lane) {
   for (let cycle = 0; performance.now() < endMs; cycle += 1) {
     const name = `bare:lock:${process.pid}-${lane}-${cycle}`;
     await release(name, await acquire(name, 15_000));
-    cycles += 1;
+    if (performance.now() >= startMs) cycles += 1;
   }
 }

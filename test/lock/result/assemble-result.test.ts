@@ -478,3 +478,12 @@ test("a lock result's reference PING latency excludes PINGs during an injected p
   expect(lockOf([]).reference).toBeUndefined();
   expect(figures).toMatchObject({ acquire: lockOf([]).acquire, jobs: lockOf([]).jobs });
 });
+
+test("a round in which the whole run stood still is not judged, and keeps a short run from passing", () => {
+  const rounds = planned().arms.flatMap(({ name }) => [1, 2].map((number) => roundOf(name, number)));
+  const stoodStill = { ...milestone(4_000, "stood-still"), detail: { forMs: 60_000 } };
+  const spoiled = rounds.with(-1, { ...rounds.at(-1), events: [...rounds.at(-1).events, stoodStill] });
+  const result = resultOf(planned(), spoiled);
+  expect(result.arms.at(-1).rounds).toHaveLength(1);
+  expect([result.status, result.mishap]).toEqual(["unknown", expect.stringContaining("stood still for 60 s")]);
+});

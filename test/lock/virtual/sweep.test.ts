@@ -10,7 +10,7 @@ import { prepareThread } from "../../../harness/simulation/node/replace-globals.
 await prepareThread();
 const { simulateRounds } = await import("../../../harness/lock/virtual/simulate.ts");
 const { assembleLockResult } = await import("../../../harness/lock/judge-run.ts");
-const { nextSweepStep, shortestRoundMs } = await import("../../../harness/lock/sweep/steps.ts");
+const { nextCapacityCheck, nextSweepStep, shortestRoundMs } = await import("../../../harness/lock/sweep/steps.ts");
 const { assembleSweep } = await import("../../../harness/results/assemble-sweep.ts");
 const { compareResults } = await import("../../../reports/compare/compare.ts");
 const { buildReportDocument } = await import("../../../reports/documents/registry.ts");
@@ -119,4 +119,13 @@ test("comparing two sweeps fails on a lower sustained rate, and passes on an equ
   expect(status).toBe("failed");
   expect(metrics.find(({ metric }) => metric === "knee")).toMatchObject({ verdict: "regressed" });
   expect(compare(slow, slow)).toMatchObject({ status: "passed", verdict: "unchanged" });
+});
+
+test("the highest sustained rate gets one longer round, and the next lower rate gets one if that fails", () => {
+  const point = (value, more = {}) => ({ name: "a", role: "lock", value, roundMs: 1_500, rounds: [1, 2], ...more });
+  const check = (...points) => nextCapacityCheck(planned, points, "real");
+  const overloaded = { confirmedMs: 10_000, backlog: { grewBy: 400, arrived: 500 } };
+  expect(check(point(50), point(100))).toMatchObject({ value: 100, roundMs: 10_000 });
+  expect(check(point(50), point(100, overloaded))).toMatchObject({ value: 50 });
+  expect(check(point(50), point(100, { confirmedMs: 10_000 }))).toBeUndefined();
 });
