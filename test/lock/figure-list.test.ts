@@ -1,7 +1,6 @@
 // @module-tag gate
 // @module-tag build
 
-import { THRESHOLD_GROUP } from "../../reports/compare/findings.ts";
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "vitest";
@@ -11,6 +10,7 @@ import { listAggregates } from "../../harness/results/figures/figure.ts";
 import { allLockFigures } from "../../harness/results/figures/lock.ts";
 import { readResult } from "../../harness/results/store.ts";
 import { compareResults } from "../../reports/compare/compare.ts";
+import { THRESHOLD_GROUP } from "../../reports/compare/findings.ts";
 import { thresholdNames } from "../../reports/compare/judge.ts";
 import { compareMeta } from "../fixtures/results/compare-result.ts";
 import { planLockRun } from "../support/lock-request.ts";
