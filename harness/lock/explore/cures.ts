@@ -43,6 +43,8 @@ export async function diagnoseByRerunning(
   play: SchedulePlayer,
 ): Promise<ExecutedSchedule> {
   const experiment = { schedule, played, play };
+  // A violation and a warning may have the same tag, and neither may replace the other.
+  const cures = new Map<Finding, Finding>();
   const explained = new Map<string | undefined, Finding>();
   for (const finding of [...played.findings, ...played.warnings]) {
     if (finding.inherent || finding.causedBy || !CURABLE.includes(finding.property ?? "")) continue;
@@ -50,13 +52,16 @@ export async function diagnoseByRerunning(
       (await repeatReleases(finding, experiment)) ??
       (await removeLeftovers(finding, experiment)) ??
       (await restartWorker(finding, experiment));
-    if (cured) explained.set(findingTag(finding), cured);
+    if (!cured) continue;
+    cures.set(finding, cured);
+    explained.getOrInsert(findingTag(finding), cured);
   }
   function explain(finding: Finding): Finding {
     if (finding.inherent) return finding;
     const reason = played.findings.find((other) => findingTag(other) === finding.causedBy);
     const root = explained.get(finding.causedBy) ?? explained.get(reason?.causedBy);
-    return explained.get(findingTag(finding)) ?? (root ? { ...finding, diagnosis: root.diagnosis } : finding);
+    const { diagnosis } = explained.get(findingTag(finding)) ?? root ?? finding;
+    return cures.get(finding) ?? (diagnosis ? { ...finding, diagnosis } : finding);
   }
   return { ...played, findings: played.findings.map(explain), warnings: played.warnings.map(explain) };
 }
