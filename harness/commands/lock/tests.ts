@@ -65,11 +65,11 @@ const SKIP_RULES: readonly SkipRule[] = [
   ),
   { skips: BENCHMARKS, reason: ({ values }) => values.skipTests.includes("benchmarks") && "--skip-tests" },
 
-  // Trials and benchmarks need standalone servers, the built-in proxy and local workers.
+  // Trials and benchmarks need the built-in proxy and local workers. Trials also need standalone servers.
   { skips: ["trials", ...BENCHMARKS], reason: ({ values }) => values.toxiproxy !== undefined && "--toxiproxy" },
   { skips: ["trials", ...BENCHMARKS], reason: ({ values }) => values.remoteWorkers > 0 && "--remote-workers" },
   {
-    skips: ["trials", ...BENCHMARKS],
+    skips: ["trials"],
     reason: ({ values: { topology } }) => topology !== "single" && topology !== "redlock" && `--topology ${topology}`,
   },
   // Trials pause Redis and the throughput benchmark saturates it, which would disrupt its other clients.

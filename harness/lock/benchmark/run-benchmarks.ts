@@ -246,10 +246,12 @@ function startWorkers({ name, armRound }: Step, options: WorkerSetup): RoundWork
   return startWorkersForRound(armRound, { ...bypassProxy(options), savesMemory }, "benchmark");
 }
 
-const bypassProxy = (setup: WorkerSetup): WorkerSetup => ({
-  ...setup,
-  servers: { ...setup.servers, lockNodes: setup.servers.directNodes, markOf: () => ({}) },
-});
+/** Sentinels and cluster nodes send their clients to the proxy's addresses, so there it cannot be bypassed. */
+function bypassProxy(setup: WorkerSetup): WorkerSetup {
+  const { topology, directNodes } = setup.servers;
+  if (topology.sentinelGroup || topology.cluster) return setup;
+  return { ...setup, servers: { ...setup.servers, lockNodes: directNodes, markOf: () => ({}) } };
+}
 
 async function latencyOf(
   { arm, round, plan }: PlannedArmRound,
@@ -311,7 +313,9 @@ async function runPhase<Measured>(
 
   async function measureWithAudit(): Promise<Measured> {
     const { countCalls } = workers;
-    const system = { sendSingleCalls, countCalls, readKeyspace: () => readKeyspace(servers.topology.nodes), signal };
+    // A replica would count each write again.
+    const primaries = servers.topology.cluster?.primaries ?? servers.topology.clientNodes;
+    const system = { sendSingleCalls, countCalls, readKeyspace: () => readKeyspace(primaries), signal };
     const finishAudit = plan.topology === "external" || isRepeat ? undefined : await startKeyspaceAudit(system);
     return await measure({ workers, scale: benchmarkDurationFactor(plan), nowNs, nextStartNs, finishAudit, signal });
   }
