@@ -44,6 +44,7 @@ const evidenceSchema = z.enum([
   "exact",
   "best case",
   "long use",
+  "failover",
   "benchmark",
   "rounds",
   "round by round",

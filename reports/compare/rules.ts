@@ -6,6 +6,7 @@
 
 import type { ComparedMetric, FigureEvidence } from "../../harness/results/compare-schema.ts";
 import { compareBestCases } from "./best-case.ts";
+import { compareDowntime } from "./failover.ts";
 import type { RegressionThresholds } from "./judge.ts";
 import {
   type BaseAndHeadMeasurements,
@@ -36,6 +37,7 @@ const haveBenchmarks = (sides: BaseAndHeadMeasurements): boolean =>
 const LOCK_RULES: readonly Rule[] = [
   { evidence: "count", isTiming: false, applies: always, compare: compareCounts },
   { evidence: "exact", isTiming: false, applies: always, compare: compareExactCosts },
+  { evidence: "failover", isTiming: false, applies: always, compare: compareDowntime },
   { evidence: "best case", isTiming: true, applies: bothRunsHaveBestCase, compare: compareBestCases },
   { evidence: "long use", isTiming: true, applies: bothRunsHaveBestCase, compare: compareLongUse },
   { evidence: "benchmark", isTiming: true, applies: haveBenchmarks, compare: compareBenchmarks },
@@ -49,6 +51,7 @@ export const EVIDENCE_TEXTS: Readonly<Record<FigureEvidence, string>> = {
   exact: "The value does not depend on the machine.",
   "best case": "Each call's best time in many passes, which a busy machine barely changes.",
   "long use": "Processor time while one instance of the lock stays in use.",
+  failover: "An outage is spent waiting for timeouts, so the machine's speed matters little.",
   benchmark: "Timings that the machine affects. They fail only on a clear regression.",
   rounds: "Timings from the job rounds, which share the machine with the jobs.",
   "round by round": "Each round is one sample of an exact rank test, with Holm's correction.",

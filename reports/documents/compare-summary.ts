@@ -13,6 +13,8 @@ import { type ComparisonRow, isFigureRow, listComparisonRows, type RowWord } fro
 
 /** The figures that keep their row if they are the same. The others that are the same share one sentence. */
 const MAIN_FIGURES = [
+  "downtime.max",
+  "lostLocks",
   "duplicates",
   "lost",
   "acquire.roundTrips",

@@ -2,6 +2,7 @@
 
 import { expect, test } from "vitest";
 import { compareResultSchema } from "../../harness/results/compare-schema.ts";
+import { summariseLatencies } from "../../harness/statistics/histogram.ts";
 import { comparisonChangeTable, listComparisonNotes } from "../../reports/documents/compare-summary.ts";
 import { compareHeadline } from "../../reports/summary/compare.ts";
 import { listComparisonRows } from "../../reports/summary/compare-rows.ts";
@@ -179,4 +180,21 @@ test.each([
 test("a comparison explains a correction for the machine only if a shown row has one", () => {
   const footnotes = (head) => comparisonChangeTable(judge({}, head)).filter((block) => /^\* Corrected/.test(block));
   expect([footnotes({ machine: 0.8, keptShare: 0.35 }).length, footnotes({}).length]).toEqual([1, 0]);
+});
+
+test.each([
+  [2_400, 4_100, "unchanged"],
+  [60, 400, "unchanged"],
+  [2_400, 9_000, "regressed"],
+  [9_000, 2_400, "improved"],
+])("a failover's outage that goes from %d ms to %d ms is %s", (baseMs, headMs, verdict) => {
+  const [base, head] = [baseMs, headMs].map((ms) => {
+    const result = meteredResult({});
+    const failover = { downtime: summariseLatencies([ms * 1e6]), heldLocks: 40, lostLocks: 10 };
+    return { ...result, arms: result.arms.map((arm) => ({ ...arm, failover })) };
+  });
+  const { metrics } = compared(base, head, { paired: false });
+  const verdictOf = (name) => metrics.find(({ metric }) => metric === name).verdict;
+  expect(verdictOf("downtime.max")).toBe(verdict);
+  expect(verdictOf("lostLocks")).not.toBe("regressed");
 });
