@@ -138,6 +138,7 @@ function addFailovers(rounds: readonly FailoverFigures[]): FailoverFigures {
   const detectMs = [...new Set(rounds.flatMap((round) => round.detectMs ?? []))];
   return {
     ...(detectMs.length > 0 && { detectMs }),
+    ...(rounds.some(({ assumesDetection }) => assumesDetection) && { assumesDetection: true }),
     downtime: mergeLatencies(rounds.map(({ downtime }) => downtime)),
     ...sumFields(rounds, "heldLocks", "lostLocks"),
   };

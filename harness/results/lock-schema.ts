@@ -179,6 +179,8 @@ const failoverFiguresSchema = z.object({
   lostLocks: z.int(),
   /** The failovers' detection times, each listed once. 0 is an immediate promotion. Absent on Redlock. */
   detectMs: z.array(z.number()).optional(),
+  /** True if the user did not state the detection time of some failover. */
+  assumesDetection: z.boolean().optional(),
 });
 
 const armFiguresSchema = z.object({

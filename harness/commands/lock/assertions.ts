@@ -6,7 +6,7 @@ import { invalidOptionsError } from "../../core/errors.ts";
 import { isBuiltInWorkload } from "../../core/folders.ts";
 import type { LockAssertion } from "../../lock/assertions/assertion.ts";
 import { benchmarkDurationFactor } from "../../lock/benchmark/phase.ts";
-import { isFailover } from "../../lock/checks/failover.ts";
+import { assumesDetectionTime, isFailover, STATE_DETECTION_TIME } from "../../lock/checks/failover.ts";
 import type { MatrixLock } from "../../lock/matrix/cells.ts";
 import { hasHotKeys, type LockOptionValues } from "../../lock/options.ts";
 import { hasOnlyWorkloadCommands } from "../../lock/run/server-counters.ts";
@@ -131,4 +131,13 @@ export function refuseUnmeasuredAssertions(run: PlannedRun): void {
     const problem = findObstacle(assertion, run);
     if (problem) throw invalidOptionsError(`--assert '${assertion.text}' cannot be judged: ${problem}.`);
   }
+}
+
+/** Announces the limits that can fail but cannot pass, because they depend on an assumption of ours. */
+export function listUnprovableAssertions({ values, plan }: Pick<PlannedRun, "values" | "plan">): string[] {
+  const faults = plan.rounds.flatMap((round) => round.faults);
+  if (!faults.some(({ name, parameters }) => assumesDetectionTime(name, parameters))) return [];
+  return values.assert
+    .filter(({ aggregates }) => aggregates.some(({ figure }) => figure === lockFigures.downtime))
+    .map(({ text }) => `--assert '${text}' cannot pass with an assumed detection time. ${STATE_DETECTION_TIME}`);
 }

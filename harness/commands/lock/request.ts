@@ -70,7 +70,7 @@ import {
   refuseUnusedRenews,
   supportedAckModes,
 } from "../workloads.ts";
-import { refuseUnmeasuredAssertions } from "./assertions.ts";
+import { listUnprovableAssertions, refuseUnmeasuredAssertions } from "./assertions.ts";
 import { chooseFixedKeyDefaults, rejectFixedKeyConflicts } from "./fixed-key.ts";
 import type { RealRunRequest } from "./phases.ts";
 import { BENCHMARKS, includesTest, listLockTests, skipUnsupportedTest } from "./tests.ts";
@@ -153,6 +153,7 @@ export async function makeLockRequest(given: LockOptions, context: CommandReques
       .filter(({ testsLeaks }) => countsCosts || testsLeaks || (!sweep && findHotKeys(plan))),
     adjustments: [
       ...adjustments,
+      ...listUnprovableAssertions({ values, plan }),
       ...locks.flatMap(({ name, suppliedClient }) =>
         suppliedClient ? `Passing ${name} a client of ${suppliedClient.name}.` : [],
       ),

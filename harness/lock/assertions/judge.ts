@@ -16,6 +16,7 @@ import {
 import { MAX_MACHINE_FACTOR } from "../../results/figures/machine-delay.ts";
 import type { LockResult } from "../../results/lock-schema.ts";
 import { countExpectedAtMost } from "../../statistics/intervals.ts";
+import { STATE_DETECTION_TIME } from "../checks/failover.ts";
 import { MAIN_BASELINE } from "../plan/plain-handler.ts";
 import type { LockAssertion } from "./assertion.ts";
 import { isQuiet, QUIETER, readMissInRounds, readPreciseLatency } from "./latency.ts";
@@ -83,6 +84,9 @@ function read(
   if (figure.type === "value") return readValue(assertion, figure, from);
   if (!isPrecise) return readMissInRounds(assertion, figure, from);
   const reading = readPreciseLatency(assertion, figure, from);
+  const isKept = reading.value !== undefined && isWithinLimit(assertion, reading.value);
+  if (figure === lockFigures.downtime && isKept && from.lock?.failover?.assumesDetection)
+    return { ...reading, doubt: `But Holdfast assumed a short detection time. ${STATE_DETECTION_TIME}` };
   // Workers that compete for keys send no PINGs.
   const lacksPings = figure.phase === "rounds" && !from.arm.reference;
   return lacksPings ? { ...reading, doubt: reading.doubt ?? doubtTiming(assertion, figure, from, reading) } : reading;

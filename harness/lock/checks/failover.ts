@@ -1,5 +1,5 @@
 // Finds the locks that were held when a failover ended their server, and those among them that it lost.
-import type { PlannedFault } from "../../contracts/fault.ts";
+import type { FaultParameters, PlannedFault } from "../../contracts/fault.ts";
 import type { FaultDetail } from "../../contracts/history.ts";
 import type { LockPlan } from "../../contracts/lock-plan.ts";
 import { memoizePerObject } from "../../core/collections.ts";
@@ -18,6 +18,13 @@ export const MINORITY_LOSS = "redis-kill";
 /** Whether a fault is a failover, or on Redlock's servers, the loss of some of them. */
 export const isFailover = ({ name }: Pick<PlannedFault, "name">, { topology }: Pick<LockPlan, "topology">): boolean =>
   name === (topology === "redlock" ? MINORITY_LOSS : FAILOVER);
+
+/** Whether the failover's detection time is Holdfast's short default, and not the user's own. */
+export const assumesDetectionTime = (name: string, { detect }: FaultParameters): boolean =>
+  name === FAILOVER && detect === undefined;
+
+export const STATE_DETECTION_TIME =
+  "State yours, as in `--faults 'failover(detect=15s)'`: it is your down-after-milliseconds or cluster-node-timeout.";
 
 export interface Failover {
   window: FaultWindow;

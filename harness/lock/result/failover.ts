@@ -5,7 +5,7 @@ import type { JobExecution, RecordedCall } from "../../history/round-index.ts";
 import type { FailoverFigures } from "../../results/lock-schema.ts";
 import { summariseLatencies } from "../../statistics/histogram.ts";
 import { sum } from "../../statistics/sums.ts";
-import { listFailovers } from "../checks/failover.ts";
+import { assumesDetectionTime, listFailovers } from "../checks/failover.ts";
 import type { LockRound } from "../checks/round.ts";
 
 /** Undefined for a baseline, and for a round without a failover. */
@@ -20,6 +20,7 @@ export function measureFailovers(round: LockRound): FailoverFigures | undefined 
     downtime: summariseLatencies(downtimesNs),
     heldLocks: sum(failovers, ({ held }) => held.length),
     lostLocks: sum(failovers, ({ lost }) => lost.length),
+    ...(failovers.some(({ window }) => assumesDetectionTime(window.name, window.params)) && { assumesDetection: true }),
     ...(detectionsMs.length > 0 && { detectMs: [...new Set(detectionsMs)] }),
   };
 }
@@ -75,7 +76,9 @@ function readAttempt(
   const isGranted = end?.outcome === "granted";
   const endNs = Math.max(call.startNs, Math.min(call.endNs, interruption?.startNs ?? call.endNs));
   const startNs = Math.min(endNs, Math.max(call.startNs, ...taken.map((one) => one.endNs)));
-  if (interruption || (taken.length > 0 && end?.outcome === "refused")) return { startNs, endNs, got: "no evidence" };
+  // An earlier delivery may have left its own key behind, which blocks this one job while Redis serves all others.
+  const mayBeTaken = taken.length > 0 || (invoke?.attempt ?? 1) > 1;
+  if (interruption || (mayBeTaken && end?.outcome === "refused")) return { startNs, endNs, got: "no evidence" };
   return { startNs, endNs, got: isGranted ? "lock" : "nothing" };
 }
 

@@ -50,6 +50,11 @@ test("the refusal of a free lock is time without locks, and the refusal of a hel
   expect(measure([grant("a", 500, 510, 3_000), refusal("a", 1_100), grant("c", 3_500, 3_510)]).downtimeMs).toBe(10);
 });
 
+test("a redelivered job that is refused after the recovery begins no outage", () => {
+  const again = attempt(2, [4_000, 4_010], { job: "a@1100", key: "a", attempt: 2 });
+  expect(measure([refusal("a", 1_100), grant("c", 3_500, 3_510), again]).downtimeMs).toBe(2_410);
+});
+
 test("an outage that no grant ends lasts until the end of the round", () => {
   expect(measure([refusal("a", 1_100)]).downtimeMs).toBe(7_900);
 });
