@@ -96,7 +96,7 @@ test.runIf(process.platform === "linux")(
     const calls = readFileSync(join(engine, "calls"), "utf8");
     // The two nodes, the queue and the witness each get a container. A run starts two such sets, so that rounds can
     // overlap.
-    expect(calls.match(/^run .*--name holdfast-lock-.* redis-server \//gm)).toHaveLength(8);
+    expect(calls.match(/^run .*--name holdfast-lock-.* --entrypoint redis-server \S+ \//gm)).toHaveLength(8);
     expect(calls).toMatch(/^kill --signal STOP holdfast-lock-/m);
     expect(
       readdirSync(engine)
