@@ -258,7 +258,7 @@ export class KeyspaceReplayer {
     return key;
   }
 
-  /** A command is traced once per key, so a condition on all of its keys is checked only before the first is written. */
+  /** A command is traced once per key, so a condition on all its keys is checked only before the first is written. */
   private checkJointCondition({ allOrNothing, onlyIf, onlyIfKey, members }: KeyWrite, detail: CommandDetail): void {
     if (!allOrNothing) {
       this.wasConditionMet = true;

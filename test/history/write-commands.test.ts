@@ -19,7 +19,7 @@ const CANNOT_AFFECT_A_LOCK = split(`
 /** Only for administering a cluster. A client cannot aim them at a key. */
 const FOR_ADMINISTRATORS = split("CLUSTER TRIMSLOTS");
 
-/** Their result is random, part of a value, computed from other keys, or elsewhere. On a lock's key, they never pass. */
+/** Their result is random, part of a value, computed from other keys, or elsewhere. On a lock's key, none passes. */
 const CANNOT_BE_FOLLOWED = split(`
   SPOP BZMPOP BZPOPMAX BZPOPMIN
   APPEND BITFIELD BITOP SETBIT SETRANGE PFADD PFDEBUG PFMERGE GEOADD RESTORE RESTORE-ASKING

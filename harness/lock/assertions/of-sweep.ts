@@ -66,7 +66,7 @@ function judgeCapacity(assertion: LockAssertion, arm: string, { points, knees = 
     failed?.assertions?.some(({ state }) => state === "violated") ||
     (failed?.assertions?.every(({ state }) => state === "held") !== false &&
       isWithinLimit(assertion, inUnit(withoutLock?.heldPerSecond ?? 0)));
-  if (failed && isLockAtFault && !isWithinLimit(assertion, inUnit(failed.value)))
+  if (failed && isLockAtFault && inUnit(failed.value) <= assertion.limit)
     return judgeReading(assertion, arm, { value });
   const doubt = isLockAtFault
     ? "The limit lies between the rates that were tried. Name the rates, as in --sweep rate=900/s,1000/s."

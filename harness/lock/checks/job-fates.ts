@@ -122,10 +122,14 @@ function listStuckInQueue(round: LockRound, open: readonly string[]): string[] {
   return open.filter((job) => !acknowledged.has(job));
 }
 
-/** Jobs that were never delivered, or whose worker ended while it waited for the lock. */
+/**
+ * Jobs that were never delivered, or whose worker ended while it waited for the lock. A delivery that had become stale
+ * by then counts as none, because the queue had handed the job on.
+ */
 function neverAnswered(index: RoundIndex, open: readonly string[]): Set<string> {
   const answered = new Set(
     [...index.executions.values()]
+      .filter(({ looks }) => !looks.some(({ end }) => end?.outcome === "stale"))
       .filter(({ acquires, acks, skips }) => acquires.some(({ end }) => end) || acks.length + skips.length > 0)
       .map(({ job }) => job),
   );

@@ -85,7 +85,7 @@ export const sourceOfRounds = (arm: ArmFigures, { role }: Pick<ArmResult, "role"
 export const loadDurationMinutes = ({ plan, parts }: LockResult): number =>
   (sum(parts?.timeline ?? [], ({ loadMs }) => loadMs) || plan.roundMs * plan.rounds * (parts?.done ?? 1)) / 60_000;
 
-interface OfLock {
+export interface OfLock {
   phase: MeasurementPhase;
   /** The loads that measure the figure. Absent: all. */
   loads?: readonly Load[];

@@ -152,6 +152,7 @@ test("the capacity is the highest rate below every miss, and a sweep without one
 test("in a rate sweep, a limit on the rate judges the capacity, and fails only if the lock ended the search", () => {
   expect(judgeRates({ 100: "held", 200: "violated" }, "rate>=100/s")[2]).toBe("held");
   expect(judgeRates({ 100: "held", 200: "violated" }, "rate>=300/s")[2]).toBe("violated");
+  expect(judgeRates({ 100: "held", 200: "violated" }, "knee>=200/s")[2]).toBe("violated");
   expect(judgeRates({ 100: "held", 200: "violated" }, "rate>=150/s")[2]).toBe("not tested");
   expect(judgeRates({ 100: "held", 200: "not tested" }, "rate>=300/s")[2]).toBe("not tested");
 });

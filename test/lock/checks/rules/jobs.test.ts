@@ -130,6 +130,13 @@ describe("a job that is not done", () => {
     [[7_899], "violated"],
     [[7_900, attempt(1, [100])], has("still in the queue")],
     [[7_900, attempt(1, [100, 110])], "violated"],
+    [
+      [
+        7_900,
+        [attempt(1, [100, 110]), event([111, "look", "ok", { worker: 1, execution: "j1/1@1.1", outcome: "stale" }])],
+      ],
+      has("still in the queue"),
+    ],
     [[7_900, skip({})], "violated"],
     [[7_900, execution({ worker: 1, ack: [100] })], "violated"],
   );
