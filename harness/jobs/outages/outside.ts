@@ -57,12 +57,13 @@ export class Outside {
     };
   }
 
-  /** Opens the routes of one set of workers. */
-  openWorkers(plan: AppPlan, environment: Environment): Promise<ProcessInstruments[]> {
+  /** Opens the routes of one set of workers, by their numbers. Number 0 is the producer, if it is a command. */
+  openWorkers(plan: AppPlan, environment: Environment): Promise<(ProcessInstruments | undefined)[]> {
     const inherited = { ...environment, ...plan.env };
-    return Promise.all(
-      listWorkers(plan).map(() => this.instruments.open(makeSender(`worker-${++this.openedWorkers}`), inherited)),
-    );
+    return Promise.all([
+      "command" in plan.work ? this.instruments.open(undefined, inherited) : undefined,
+      ...listWorkers(plan).map(() => this.instruments.open(makeSender(`worker-${++this.openedWorkers}`), inherited)),
+    ]);
   }
 
   /** Serves the default stubs on the loopback ports that the started program has left free. */

@@ -47,7 +47,7 @@ export interface RoundOptions
   /** A free port for each worker, if the program serves HTTP. */
   freePorts: readonly number[];
   /** The routes to the stubs and the hook of each worker. */
-  instruments: readonly ProcessInstruments[];
+  instruments: readonly (ProcessInstruments | undefined)[];
   /** Returns a job id that is unique within the run. */
   nextId(): number;
   /** Runs the `--check` commands of all rounds sequentially, because they may share scratch files. */
@@ -243,7 +243,7 @@ export class RoundResources {
   private programOf(worker: number): { command: string[] } & Pick<ReturnType<typeof makeEnvironment>, "env" | "fill"> {
     const { options, step, observation, balancer } = this;
     const { plan, servers } = options;
-    const instruments = options.outside.hasStubs || step.findsSourceLines ? options.instruments[worker - 1] : undefined;
+    const instruments = options.outside.hasStubs || step.findsSourceLines ? options.instruments[worker] : undefined;
     const variables = {
       ...instruments?.variables,
       ...servers.variablesOf(worker),

@@ -92,10 +92,12 @@ export async function recordJob(testbed: CrashTestbed): Promise<JobRecording> {
   const empty = await testbed.takeSnapshot();
   // Repeat the job whose effects are known, if there is one. Rows that the user has prepared may exist only for that
   // id.
-  await addJob(deployment, testbed.job ? REDELIVERED_ID : CRASH_IDS.job);
+  const forcedEnd = await addJob(deployment, testbed.job ? REDELIVERED_ID : CRASH_IDS.job);
   const queued = await testbed.takeSnapshot();
   if (listChangedData(empty, queued).length === 0)
-    throw new UntestableJob("The producer stored nothing in this run's Redis or PostgreSQL.");
+    throw new UntestableJob(
+      `The producer stored nothing in this run's Redis or PostgreSQL.${forcedEnd ? ` ${forcedEnd}` : ""}`,
+    );
   const recorder = new StateRecorder(queued, testbed.hasEffectsInData);
   testbed.queued = queued;
   const requireSuccess = watchFirstRun(deployment, empty.keys);

@@ -29,7 +29,7 @@ import type { LoadedScenario } from "../scenario/load.ts";
 import { ScenarioExecutor } from "../scenario/player.ts";
 import { PRODUCER } from "../scenario/trial.ts";
 import type { Environment } from "../shell.ts";
-import { Instruments } from "./instruments.ts";
+import { Instruments, type ProcessInstruments } from "./instruments.ts";
 import { JobSideEffectLog } from "./job-effects.ts";
 import type { SourceLineFinder } from "./places.ts";
 import { LOOPBACK, relay, TcpListenerGroup } from "./ports.ts";
@@ -108,7 +108,8 @@ export class Deployment {
   readonly outside: StubRouter;
   private readonly instruments: Instruments;
   private readonly logins = new Logins();
-  private producerEnvironment: Promise<Environment> | undefined;
+  private recordedProducerVariables: Promise<Environment> | undefined;
+  private producerInstruments: Promise<ProcessInstruments> | undefined;
   private acceptFromTests: TestConnectionHandler = (connect) => connect(this.logins);
 
   /** Starts Redis and PostgreSQL. The user's service starts later, in `startService`. */
@@ -218,13 +219,12 @@ export class Deployment {
         (client, from) => this.toPostgres(findMember(from, POSTGRES_PORT))(client),
         POSTGRES_PORT,
       );
-    const findCaller = (socket: Socket) => findSender(socket) ?? members[0]!;
-    await this.outside.start(findCaller);
+    await this.outside.start(findSender);
     await this.effects.start(this.options.plan, members, this.traffic);
     const { hasStubs, http, allowedPorts } = this.options.plan;
     const reachesOnlyRedis = hasStubs && !http && !allowedPorts && !this.hasPostgres;
     await this.processes.start((member) => this.prepare(member, variables), !reachesOnlyRedis);
-    await this.outside.serveKnownPorts(LOOPBACK, findCaller);
+    await this.outside.serveKnownPorts(LOOPBACK, findSender);
     this.traffic.isStarting = false;
     // Commands sent at start-up are ignored later as background traffic, but only those of workers. An HTTP server may
     // send the same ones to handle a request.
@@ -246,15 +246,28 @@ export class Deployment {
     return { command: roleOf(plan, member.worker).command.map(fill), env: instruments.addHook(env) };
   }
 
-  /** The environment for a producer whose commands are recorded, and can be paused. */
-  makeProducerEnvironment(): Promise<Environment> {
+  /**
+   * The environment for `--start`, which leads its outside calls to the stubs.
+   * @param isRecorded whether its database commands are recorded, and can be paused
+   */
+  async makeProducerEnvironment(isRecorded: boolean): Promise<Environment> {
+    const { plan, environment } = this.surroundings;
+    this.producerInstruments ??= this.instruments.open(undefined, { ...environment, ...plan.env });
+    const { variables, addHook } = await this.producerInstruments;
+    return addHook(
+      await this.makeTestEnvironment({ ...variables, ...(isRecorded && (await this.openRecordedProducer())) }),
+    );
+  }
+
+  private openRecordedProducer(): Promise<Environment> {
     const producer = { name: PRODUCER, group: PRODUCER, isUp: true, kill() {} };
     // It keeps the name of the tests, because a connection to a hard-coded port would otherwise be taken for a
     // worker's.
-    this.producerEnvironment ??= this.openServers(producer).then((own) =>
-      this.makeTestEnvironment({ ...own, ...sourceEnvironment(this.id, TESTS_PROCESS_NAME) }),
-    );
-    return this.producerEnvironment;
+    this.recordedProducerVariables ??= this.openServers(producer).then((own) => ({
+      ...own,
+      ...sourceEnvironment(this.id, TESTS_PROCESS_NAME),
+    }));
+    return this.recordedProducerVariables;
   }
 
   /** The environment for the user's tests or job producer. Their database traffic is neither recorded nor paused. */

@@ -8,13 +8,12 @@ import { makeSupervisedTempFolder, type Supervisor } from "../../core/supervisor
 import { currentSandbox } from "../../sandbox/current.ts";
 import { runsOnlyNode } from "../../sandbox/programs.ts";
 import { type AppPlan, listRoles } from "../plan.ts";
-import { StubRouter, type StubRouterOptions } from "../providers/stub-router.ts";
+import { type Caller, StubRouter, type StubRouterOptions } from "../providers/stub-router.ts";
 import { toScenarioError } from "../scenario/load.ts";
 import type { Environment } from "../shell.ts";
 import { SourceLineFinder } from "./places.ts";
 import type { TcpListenerGroup } from "./ports.ts";
 import { type PreloadSettings, SETTINGS_VARIABLE } from "./preload/settings.ts";
-import type { SendingProcess } from "./traffic.ts";
 
 interface InstrumentOptions
   extends Pick<StubRouterOptions, "stubs" | "traffic" | "ports" | "onUnstubbedHost" | "fail"> {
@@ -56,9 +55,9 @@ export class Instruments {
   }
 
   /** Opens the ports of one process. @param inherited the environment that the process would have without them */
-  async open(sender: SendingProcess, inherited: Environment): Promise<ProcessInstruments> {
+  async open(sender: Caller, inherited: Environment): Promise<ProcessInstruments> {
     const { variables, ...routes } = await this.outside.open(sender, inherited);
-    const placesPort = await this.ports.listen((socket) => this.places.add(sender.name, socket));
+    const placesPort = sender && (await this.ports.listen((socket) => this.places.add(sender.name, socket)));
     const settings: PreloadSettings = { ...routes, placesPort, mayPollQueue: this.hasPostgres };
     const hook = JSON.stringify(resolveDistFile("harness/service/host/preload/entry.js"));
     return {

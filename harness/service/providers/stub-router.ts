@@ -45,6 +45,12 @@ export interface StubRouterOptions {
   fail(error: unknown): void;
 }
 
+/**
+ * The process that calls a stub. Undefined for the user's commands, such as `--start`, whose calls are answered, but
+ * neither paused nor counted as effects.
+ */
+export type Caller = SendingProcess | undefined;
+
 const HTTP2_PREFACE_METHOD = "PRI";
 /**
  * The environment variables from which OpenSSL, Go, Python's requests, curl, AWS clients and Node read CA certificates.
@@ -71,12 +77,13 @@ export class StubRouter {
   private readonly options: StubRouterOptions;
   private readonly stubAddresses: string[];
   private readonly tls: TlsTermination;
-  private readonly stubPorts = new Map<string, number>();
+  private readonly stubPorts = new Map<string, { observed: number; unobserved: number }>();
   private readonly refusalsFile: string;
   private readonly lookupsFile: string;
   private readonly earlierRefusals: number;
   private readonly servedAddresses = new Set<string>();
   private readonly sendmail: string;
+  private openedRoutes = 0;
   private nameServer: { close(): void } | undefined;
 
   constructor(options: StubRouterOptions) {
@@ -95,17 +102,22 @@ export class StubRouter {
   }
 
   /** Starts the stubs' servers. @param findSender identifies the process that connected to a shared port */
-  async start(findSender: (socket: Socket) => SendingProcess): Promise<void> {
-    const { ports } = this.options;
+  async start(findSender: (socket: Socket) => Caller): Promise<void> {
+    const { ports, stubs } = this.options;
+    const unobservedStubs = stubs.makeUnobservedCopy();
+    const serve = async (place: string) =>
+      this.stubPorts.set(place, {
+        observed: await ports.listen(await this.makeServer(place, stubs)),
+        unobserved: await ports.listen(await this.makeServer(place, unobservedStubs)),
+      });
     for (const place of this.stubAddresses) {
-      this.stubPorts.set(place, await ports.listen(await this.makeServer(place)));
+      await serve(place);
       const [host = "", port] = place.split(":");
       if (LOOPBACK_HOST.test(host) && port)
         await ports.listen((socket) => this.accept(socket, findSender(socket), place), Number(port));
     }
-    if (!this.options.stubs.hasDefaults) return;
-    for (const place of [ANY_WEB_HOST, ANY_MAIL_HOST])
-      this.stubPorts.set(place, await ports.listen(await this.makeServer(place)));
+    if (!stubs.hasDefaults) return;
+    for (const place of [ANY_WEB_HOST, ANY_MAIL_HOST]) await serve(place);
     if (!isInPrivateNetwork()) return;
     this.nameServer = startNameServer((host) => appendFileSync(this.lookupsFile, `${host}\n`));
     await this.serveKnownPorts(STUB_ADDRESS, findSender);
@@ -115,12 +127,12 @@ export class StubRouter {
    * Serves the default stubs on their standard ports in a private network, except for ports that the service itself has
    * taken.
    */
-  async serveKnownPorts(address: string, findSender: (socket: Socket) => SendingProcess): Promise<void> {
+  async serveKnownPorts(address: string, findSender: (socket: Socket) => Caller): Promise<void> {
     if (this.nameServer && !this.servedAddresses.has(address)) await this.serveDefaultStubs(address, findSender);
     if (address === LOOPBACK && !this.options.isNodeOnly) await trapOutsidePorts();
   }
 
-  private async serveDefaultStubs(address: string, findSender: (socket: Socket) => SendingProcess): Promise<void> {
+  private async serveDefaultStubs(address: string, findSender: (socket: Socket) => Caller): Promise<void> {
     this.servedAddresses.add(address);
     const serve = (numbers: readonly number[], onSocket: (socket: Socket) => void) =>
       Promise.allSettled(numbers.map((port) => this.options.ports.listen(onSocket, port, address)));
@@ -171,8 +183,8 @@ export class StubRouter {
     this.nameServer = undefined;
   }
 
-  private async makeServer(place: string): Promise<(socket: Socket) => void> {
-    const { stubs, fail } = this.options;
+  private async makeServer(place: string, stubs: Stubs): Promise<(socket: Socket) => void> {
+    const { fail } = this.options;
     if (stubs.isMailHost(place)) {
       const { serveMail } = await import("./mail/entry.ts");
       const mailbox = stubs.openMailbox(place);
@@ -185,7 +197,7 @@ export class StubRouter {
   }
 
   /** Opens the proxy and redirect ports through which one process reaches the stubs. */
-  async open(sender: SendingProcess, inherited: Environment): Promise<{ variables: Environment } & PreloadSettings> {
+  async open(sender: Caller, inherited: Environment): Promise<{ variables: Environment } & PreloadSettings> {
     const { stubs, ports, folder, isNodeOnly } = this.options;
     const redirects: HostRedirect[] = [];
     if (this.stubAddresses.length === 0 && !stubs.hasDefaults) return { variables: {}, redirects };
@@ -194,8 +206,9 @@ export class StubRouter {
       plainPort: await ports.listen((socket) => this.accept(socket, sender, place)),
       tlsPort: await ports.listen((socket) => this.accept(this.decrypt(socket), sender, place)),
     });
-    for (const place of this.stubAddresses.filter((other) => !LOOPBACK_HOST.test(readHost(other))))
-      redirects.push(await redirect(place));
+    // A local stub's own port does not always tell a command from a worker.
+    const needsRedirect = (place: string) => !LOOPBACK_HOST.test(readHost(place)) || (!sender && place.includes(":"));
+    for (const place of this.stubAddresses.filter(needsRedirect)) redirects.push(await redirect(place));
     const defaults = stubs.hasDefaults
       ? {
           web: await redirect(ANY_WEB_HOST),
@@ -209,11 +222,11 @@ export class StubRouter {
     // Avoid the proxy where the hook and the name server suffice, because a proxied request cannot be traced to its
     // source line.
     const proxyUrl =
-      isNodeOnly && this.nameServer
+      sender && isNodeOnly && this.nameServer
         ? ""
         : `http://${LOOPBACK}:${await ports.listen((socket) => this.accept(socket, sender))}`;
     const mail = redirects.find(({ place }) => place in stubs.services && stubs.isMailHost(place));
-    const [file, others = ""] = [join(folder, `${sender.name}.pem`), inherited.NODE_EXTRA_CA_CERTS];
+    const [file, others = ""] = [join(folder, `${++this.openedRoutes}.pem`), inherited.NODE_EXTRA_CA_CERTS];
     writeFileSync(file, this.tls.ca + (existsSync(others) ? readFileSync(others, "utf8") : ""));
     const variables = {
       ...Object.fromEntries(CERTIFICATE_VARIABLES.map((name) => [name, file])),
@@ -233,13 +246,16 @@ export class StubRouter {
    * Routes a connection to its stub.
    * @param place the stub's address, or undefined if the client names it in an HTTP proxy request
    */
-  private accept(socket: Socket, sender: SendingProcess, place?: string): void {
+  private accept(socket: Socket, sender: Caller, place?: string): void {
     const { stubs, traffic, ports, onUnstubbedHost } = this.options;
-    const link = (to: string, host = to) =>
-      traffic.intercept(sender, ports.dial(this.stubPorts.get(to)!), {
+    const link = (to: string, host = to) => {
+      const { observed, unobserved } = this.stubPorts.get(to)!;
+      if (!sender) return ports.dial(unobserved);
+      return traffic.intercept(sender, ports.dial(observed), {
         host: readHost(host),
         isToMail: stubs.hasDefaults && stubs.isMailHost(to),
       });
+    };
     // Relay SMTP immediately, because its client sends nothing until the server has greeted it.
     if (place !== undefined && stubs.isMailHost(place)) return void relay(socket, link(place));
     socket.once("data", (first: Buffer) => {

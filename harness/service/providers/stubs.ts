@@ -127,6 +127,13 @@ export class Stubs {
     this.testbed = testbed;
   }
 
+  /** Stubs with the same replies, but with their own record, and without faults, idempotency keys or webhooks. */
+  makeUnobservedCopy(): Stubs {
+    const copy = new Stubs({ actions: {}, services: this.services, hasDefaultStubs: this.hasDefaults });
+    copy.isRecordingTests = true;
+    return copy;
+  }
+
   /** Resets the stubs to their state after the scenario's setup. */
   begin(trial: ScenarioTrial): void {
     this.setupCallCount ??= this.received.length;

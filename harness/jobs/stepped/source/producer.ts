@@ -44,12 +44,19 @@ async function awaitSilence(deployment: Deployment, signal: AbortSignal): Promis
 /**
  * Enqueues one job with the given id.
  * @param isRecorded whether the commands of `--start` are recorded, so that they can be paused
+ * @returns what to tell the user if Holdfast had to end `--start`, which may not have added its job by then
  * @throws UsageError if the user's producer command fails
  */
-export async function addJob(deployment: Deployment, number = REDELIVERED_ID, isRecorded = false): Promise<void> {
+export async function addJob(
+  deployment: Deployment,
+  number = REDELIVERED_ID,
+  isRecorded = false,
+): Promise<string | undefined> {
   const { plan, cwd, supervisor, onLine } = deployment.options;
   const { work } = plan;
-  const env = await (isRecorded ? deployment.makeProducerEnvironment() : deployment.makeTestEnvironment());
+  const env = await ("command" in work
+    ? deployment.makeProducerEnvironment(isRecorded)
+    : deployment.makeTestEnvironment());
   const id = String(number);
   if (work.from === "bullmq") {
     const { port, host } = deployment.redis;
@@ -79,13 +86,18 @@ export async function addJob(deployment: Deployment, number = REDELIVERED_ID, is
       () => {},
     );
     const command = fillCommand(work.command, id);
+    const startMs = performance.now();
     const { failure, wasEnded, lastLines } = await runCommand(
       command,
       { supervisor, cwd, env },
       { signal, onLine: (line) => onLine?.("start", line) },
     );
     stop.abort();
-    if (failure !== undefined && !wasEnded)
+    const seconds = Math.round((performance.now() - startMs) / 1_000);
+    if (wasEnded)
+      return `Holdfast ended --start ${command} after ${seconds} s, because it had not exited. Make it add its job sooner, and then exit.${quotedLines(lastLines)}`;
+    if (failure !== undefined)
       throw new UsageError(`--start ${command} ${failure}.${quotedLines(lastLines)}`, { code: "START_FAILED" });
   }
+  return undefined;
 }

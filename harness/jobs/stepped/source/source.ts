@@ -172,7 +172,7 @@ export class JobSource implements ActionSource {
     const readAdded = await deliveries.beginAdding();
     const startUp = { from: firstTransaction, until: await data.readNextTransactionId() };
     const effectsBefore = (await effects.list()).length;
-    await addJob(deployment);
+    const forcedEnd = await addJob(deployment);
     const dequeueTimeoutMs = options.plan.startWithinMs ?? FIRST_DEQUEUE_TIMEOUT_MS * measureSlowdown();
     const added =
       this.name === JOB_SCENARIO_NAME
@@ -181,7 +181,7 @@ export class JobSource implements ActionSource {
     if (processes.pauseTimeout) throw new UntestableJob(processes.pauseTimeout);
     if (added.names.length === 0)
       throw new UntestableJob(
-        "The --start command stored nothing in this run's Redis or PostgreSQL. Make it use REDIS_URL or DATABASE_URL.",
+        `The --start command stored nothing in this run's Redis or PostgreSQL. ${forcedEnd ?? "Make it use REDIS_URL or DATABASE_URL."}`,
       );
     const jobs = await readKnownJobs(data, started.keys);
     const queued = await data.makeCheckpoint();
@@ -205,6 +205,10 @@ export class JobSource implements ActionSource {
     )?.kind;
     if (processes.pauseTimeout) throw new UntestableJob(processes.pauseTimeout);
     if (sources.length === 0) {
+      if (forcedEnd && jobs.length === 0 && traffic.connectionCount > 0)
+        throw new UntestableJob(
+          `No worker took a job, and --start may not have added one: it had stored only ${added.names.slice(0, 5).join(", ")}. ${forcedEnd}`,
+        );
       const advice =
         traffic.connectionCount > 0 ? `Check the queue's name${describeServedQueues(started.keys)}.` : NOT_CONNECTED;
       throw new UntestableJob(

@@ -25,7 +25,7 @@ function chooseDefault({ web, mail }: DefaultRedirects, host: string, port: numb
 export function redirectHosts(redirects: readonly HostRedirect[], defaults?: DefaultRedirects): void {
   // Give each stubbed host its own address, so that it is still recognised if a client such as nodemailer resolves the
   // name itself.
-  const hosts = redirects.map(({ place }) => place.split(":", 1)[0]!);
+  const hosts = redirects.map(({ place }) => place.split(":", 1)[0]!).filter((host) => !LOOPBACK_HOST.test(host));
   function findAddress(host: string): string | undefined {
     if (defaults?.allowed.some((endpoint) => endpoint.startsWith(`${host}:`))) return undefined;
     if (defaults && isOutside(host) && !net.isIP(host) && !hosts.includes(host)) hosts.push(host);
