@@ -26,6 +26,7 @@ test("the documentation has no broken links", () => {
     "ARCHITECTURE.md",
     "CONTRIBUTING.md",
     "CHANGELOG.md",
+    "UPGRADING.md",
     ...["docs", "examples", "harness", "reports"].flatMap((folder) =>
       readdirSync(folder, { recursive: true }).map((name) => `${folder}/${name}`),
     ),

@@ -25,7 +25,9 @@ const versionOf = (cwd: string) => JSON.parse(readFileSync(join(cwd, "lock/resul
 const versions = new Map(projects.map(({ release, cwd }) => [release, versionOf(cwd)]));
 
 test("every earlier release that the changelog names has stored files, and the newest one is LATEST_RELEASE", () => {
-  const headings = readFileSync(join(thisPackage, "CHANGELOG.md"), "utf8").match(/^#.*/gm);
+  const headings = ["CHANGELOG.md", "UPGRADING.md"].flatMap((page) =>
+    readFileSync(join(thisPackage, page), "utf8").match(/^#.*/gm),
+  );
   const named = headings.flatMap((heading) => heading.match(/\d+\.\d+\.\d+/g) ?? []);
   const recorded = [...versions.values()].toSorted((a, b) => a.localeCompare(b, "en", { numeric: true }));
   const missing = named.filter((version) => version !== manifestOf(thisPackage).version && !recorded.includes(version));

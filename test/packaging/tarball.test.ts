@@ -78,7 +78,8 @@ describe("the npm tarball", () => {
     const paths = packed.files.map(({ path }) => path);
     expect(
       paths.filter(
-        (path) => !/^(bin|dist|docs|examples)\/|^(README|CHANGELOG)\.md$|^LICENSE$|^package\.json$/.test(path),
+        (path) =>
+          !/^(bin|dist|docs|examples)\/|^(README|CHANGELOG|UPGRADING)\.md$|^LICENSE$|^package\.json$/.test(path),
       ),
     ).toEqual([]);
     expect(paths.filter((path) => /\.map$|\.test\./.test(path))).toEqual([]);

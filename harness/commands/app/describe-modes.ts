@@ -26,7 +26,7 @@ function describeUse(key: AppOptionKey): string[] {
   if (others!.length === 0) return [];
   const scope = others!.length === 1 ? `Not ${nameModes(others!)}` : `Only ${nameModes(users!)}`;
   const harmless = ALWAYS_ACCEPTED_OPTION_VALUES[key];
-  return [harmless === undefined ? scope : `${scope}, but every mode takes ${harmless}`];
+  return [harmless === undefined ? scope : `${scope}. The value "${harmless}" works in every mode`];
 }
 
 /** Describes each mode-specific default of an option, such as `2 in virtual time`. */
