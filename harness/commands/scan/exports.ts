@@ -46,3 +46,14 @@ export function listExports(program: SyntaxNode): Export[] {
       : [byDefault(right)];
   });
 }
+
+/**
+ * The statement that imports an export or, without one, the whole module.
+ * @param path the module's relative path
+ * @param fallback the name for what has none
+ */
+export function formatImport(wanted: Export | undefined, path: string, fallback: string): string {
+  const name = wanted?.name ?? fallback;
+  const binding = wanted === undefined ? `* as ${name}` : wanted.isDefault ? name : `{ ${name} }`;
+  return `import ${binding} from ${JSON.stringify(path.startsWith("../") ? path : `./${path}`)};`;
+}

@@ -44,6 +44,9 @@ export interface Suggestion {
   notes: string[];
 }
 
+/** A note that shows the lines of a file for the user to save. */
+export const formatTemplate = (heading: string, lines: readonly string[]): string => [heading, ...lines].join("\n  ");
+
 export const JAVASCRIPT = /\.[cm]?[jt]sx?$/;
 const TEST_FILE = /(^|\/)(__)?(tests?|specs?|e2e|mocks?|fixtures)(__)?\/|[._-](test|spec)\.\w+$|Spec\.\w+$|(^|\/)test_/;
 const GENERATED = ["node_modules", "dist", "build", "out", "coverage", "vendor", "venv", "harness-results"];

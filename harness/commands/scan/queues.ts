@@ -6,6 +6,7 @@ import { readSource } from "../../lock/call/imports.ts";
 import { dependsOn } from "../manifest.ts";
 import { Constants, HAS_UNKNOWN_FIELDS, type QueueValue, type Scope, UNKNOWN_OBJECT } from "./constants.ts";
 import { isClass } from "./exports.ts";
+import type { AddCall } from "./job-file.ts";
 import { JAVASCRIPT, listImportedFiles, type Package, type SourceFile } from "./project.ts";
 import { isFunction, nameOf, type SyntaxNode } from "./syntax.ts";
 
@@ -28,8 +29,7 @@ interface RetryOptions {
 }
 
 /** A call that adds a job to a queue. */
-export interface QueueProducer {
-  file: SourceFile;
+export interface QueueProducer extends AddCall {
   queue: string | undefined;
   jobName: string | undefined;
   data: unknown;
@@ -37,8 +37,7 @@ export interface QueueProducer {
 }
 
 /** A call or `new` expression, with its argument values. */
-interface Call {
-  file: SourceFile;
+interface Call extends AddCall {
   scope: Scope;
   callee: SyntaxNode;
   values: unknown[];
@@ -65,22 +64,22 @@ export function readQueues(packages: readonly Package[]): { workers: QueueWorker
     return selectCallers(files, name).flatMap((file) =>
       constants.parse(file.path).nodes.flatMap(([node, ancestors]) => {
         if (!node.callee || nameOf(node.callee) !== name) return [];
-        const callIn = (scope: Scope, place: SourceFile): Call => {
+        const callIn = (scope: Scope, place: AddCall): Call => {
           const values = constants.evaluateArguments(node.arguments, scope);
-          return { file: place, scope, callee: node.callee, values };
+          return { file: place.file, offset: place.offset, scope, callee: node.callee, values };
         };
         const at = ancestors.findIndex(isFunction);
         const helper = ancestors[at];
         const scope = helper ? constants.enter(helper, undefined, { file: file.path }) : { file: file.path };
         if (needsQueue && !mayBeQueue(node.callee.object, scope)) return [];
-        const direct = callIn(scope, file);
+        const direct = callIn(scope, { file, offset: node.start });
         const helperName = helper && (nameOf(helper.id ?? helper.key) ?? nameOf(ancestors[at + 1]?.id));
         if (direct.values.every(isKnown) || !helperName || !followsHelpers) return [direct];
         if (helper.params.length === 0) return [direct];
         const through = listHelperCalls(helperName, file, helper.key ? nameOf(ancestors.find(isClass)) : undefined)
           // A helper may have the name of the function that it calls.
           .filter((outer) => outer.callee !== node.callee)
-          .map((outer) => callIn(constants.enter(helper, outer.values, { file: file.path }), outer.file))
+          .map((outer) => callIn(constants.enter(helper, outer.values, { file: file.path }), outer))
           .filter((call) => countKnown(call) > countKnown(direct));
         return through.length > 0 ? through : [direct];
       }),
@@ -141,11 +140,11 @@ export function readQueues(packages: readonly Package[]): { workers: QueueWorker
     sources.filter(({ text }) => /queue|bull/i.test(text)),
     "add",
     { needsQueue: true },
-  ).flatMap(({ file, callee, scope, values }) => {
+  ).flatMap(({ file, offset, callee, scope, values }) => {
     const queue = Object(constants.evaluate(callee.object, scope)) as Partial<QueueValue>;
     // Bull's jobs need no name.
     const isNamed = values.length > 1 && typeof values[0] !== "object" && !("attempts" in Object(values[1]));
-    return queue.isQueue ? [{ file, queue, values: isNamed ? values : [undefined, ...values] }] : [];
+    return queue.isQueue ? [{ file, offset, queue, values: isNamed ? values : [undefined, ...values] }] : [];
   });
   // A queue's own options come from `new Queue(name, options)` or NestJS's `registerQueue({ name })`.
   const settings = [
@@ -176,8 +175,9 @@ export function readQueues(packages: readonly Package[]): { workers: QueueWorker
     return Object.assign({ attempts: 1 }, ...layers);
   }
 
-  const producers = adds.map(({ file, queue: { name, opts }, values }) => ({
+  const producers = adds.map(({ file, offset, queue: { name, opts }, values }) => ({
     file,
+    offset,
     queue: asText(name),
     jobName: asText(values[0]),
     data: values[1],

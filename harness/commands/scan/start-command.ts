@@ -15,6 +15,8 @@ export interface StartCommand {
   build?: string | undefined;
   /** The project files that the command loads. Absent if they are not known. */
   loads?: ReadonlySet<string>;
+  /** How well the project's own script fits: 0 is best. Absent if `line` comes from no script. */
+  rank?: number;
 }
 
 /** A watcher or process manager restarts its program after a crash. A watcher also does so when a test writes files. */
@@ -50,7 +52,7 @@ export function findStartCommand(
     2 * Number(build !== undefined) +
     Number(!name.startsWith("start"));
   const [best] = candidates.sort((a, b) => rank(a) - rank(b));
-  if (best) return best;
+  if (best) return { ...best, rank: rank(best) };
   // No script fits, so start the largest program that contains the worker or opens a port.
   const files = owner.sources.filter(({ name, isTest }) => !isTest && JAVASCRIPT.test(name));
   const programs = worker ? graph.listLoaders(worker.file, files) : files.filter(({ text }) => /\.listen\(/.test(text));
@@ -107,7 +109,7 @@ function findSource(named: string, { sources }: Package): SourceFile | undefined
  * The command that runs a source file once, with the runtime, the variables and the `.env` file of the script that
  * watches it.
  */
-export function formatRun({ name }: SourceFile, { folder, manifest }: Package, script = ""): string {
+export function formatRun({ name }: Pick<SourceFile, "name">, { folder, manifest }: Package, script = ""): string {
   const file = shellLiteral(name);
   if (/\bbun\b/.test(script)) return `bun ${file}`;
   const flags = script.match(/--env-file[= ][^\s"']+|(?:-r|--require|--import) (?!ts-node|tsx)[^\s"']+/g) ?? [];

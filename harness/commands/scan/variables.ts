@@ -4,6 +4,7 @@ import { findTestValue, readEnvDefaults } from "../../core/env-defaults.ts";
 import { listFolder, readLoadedVariables, readVariables } from "../../core/env-files.ts";
 import { readSource } from "../../lock/call/imports.ts";
 import type { Package } from "./project.ts";
+import { isServiceAddress } from "./services.ts";
 
 /** The variables that a run sets by itself. */
 const SET_BY_HOLDFAST = /^(PORT|NODE_ENV|DATABASE_URL|REDIS_(URL|HOST|PORT)|PG(HOST|PORT|USER|PASSWORD|DATABASE))$/;
@@ -105,6 +106,7 @@ export function listTestSettings(
  * run.
  */
 function chooseSetting(name: string): string {
+  if (isServiceAddress(name)) return "";
   const value = findTestValue(name);
   if (value.startsWith("redis://")) return "{url}";
   if (value.startsWith("postgresql://")) return "postgresql://postgres@127.0.0.1:{pgport}/app";

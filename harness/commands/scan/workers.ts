@@ -3,11 +3,10 @@
 import { shellLiteral } from "../../core/config/option.ts";
 import { type CommandLineFlags, formatRerunCommand } from "../../core/config/rerun-command.ts";
 import { readSource } from "../../lock/call/imports.ts";
-import { addsOneJob } from "../../service/plan.ts";
 import { isFullyKnown } from "./constants.ts";
 import { findDatabaseSetup } from "./database.ts";
 import { formatJobData } from "./job-data.ts";
-import { findPgBossJob, type PgBossJob } from "./pg-boss.ts";
+import { type AddCall, suggestJobFile } from "./job-file.ts";
 import { selectProducerOptions } from "./producer-options.ts";
 import {
   type ImportGraph,
@@ -18,31 +17,58 @@ import {
   type Suggestion,
 } from "./project.ts";
 import { type QueueWorker, readQueues } from "./queues.ts";
+import { describeServices } from "./services.ts";
 import { findStartCommand, formatAppCommand, type StartCommand } from "./start-command.ts";
 import { findEnvDefaults, listTestSettings } from "./variables.ts";
 
-/**
- * The queues for which the user must write the command that adds a job. Each pattern matches a file that defines a
- * worker.
- */
-const OTHER_QUEUES: readonly { name: string; pattern: RegExp; start?: (module: string, owner: Package) => string }[] = [
-  { name: "pg-boss", pattern: /\.work[(<]|boss\w*(\(\))?\)?[?!]?\.fetch[(<]/i },
-  { name: "graphile-worker", pattern: /\b(taskList|taskDirectory|runTaskList)\b/ },
-  { name: "bee-queue", pattern: /\.process\(/ },
-  { name: "Celery", pattern: /= *Celery\(/, start: formatCeleryWorker },
-  { name: "RQ", pattern: /^from rq import .*\bQueue\b/m, start: () => "rq worker --url {url}" },
-  { name: "Sidekiq", pattern: /include Sidekiq::(Job|Worker)/, start: () => "bundle exec sidekiq" },
+interface OtherQueue {
+  name: string;
+  /** Matches a file that defines a worker. */
+  pattern: RegExp;
+  /** Matches a call that adds a job. */
+  add: RegExp;
+  /** The worker's command, for a queue outside Node. */
+  start?(module: string, owner: Package): string;
+}
+
+const GRAPHILE_ADD = /\b(addJob|quickAddJob)\(/;
+
+const OTHER_QUEUES: readonly OtherQueue[] = [
+  {
+    name: "pg-boss",
+    pattern: /\.work[(<]|boss\w*(\(\))?\)?[?!]?\.fetch[(<]/i,
+    add: /boss\w*(\(\))?\)?[?!]?\.send[(<]/i,
+  },
+  { name: "graphile-worker", pattern: /\b(taskList|taskDirectory|runTaskList)\b/, add: GRAPHILE_ADD },
+  { name: "bee-queue", pattern: /\.process\(/, add: /\.createJob\(/ },
+  { name: "Celery", pattern: /= *Celery\(/, add: /\.(delay|apply_async)\(/, start: formatCeleryWorker },
+  { name: "RQ", pattern: /^from rq import .*\bQueue\b/m, add: /\.enqueue\(/, start: () => "rq worker --url {url}" },
+  {
+    name: "Sidekiq",
+    pattern: /include Sidekiq::(Job|Worker)/,
+    add: /\.perform_async\b/,
+    start: () => "bundle exec sidekiq",
+  },
 ];
+
+/** Matches the clients of stores that neither `--postgres` nor the list of services covers. */
+const OTHER_STORE = /sqlite|libsql|prisma|supabase|dynamodb|firebase|firestore|mssql/;
 
 export const QUEUE_NAMES: readonly string[] = ["BullMQ", "Bull", ...OTHER_QUEUES.map(({ name }) => name)];
 
 export function findWorkers(packages: readonly Package[], graph: ImportGraph): Suggestion[] {
   const queues = readQueues(packages);
+  // Of a queue's workers, the one that the project's own scripts start is the real one.
   const workers = queues.workers
-    .toSorted((a, b) => Number(b.queue !== undefined) - Number(a.queue !== undefined))
-    .filter(({ queue }, at, all) => all.findIndex((other) => other.queue === queue) === at);
+    .map((worker) => ({ worker, start: findStartCommand(worker.owner, graph, { file: worker.file, packages }) }))
+    .sort(
+      (a, b) =>
+        Number(b.worker.queue !== undefined) - Number(a.worker.queue !== undefined) ||
+        (a.start.rank ?? Number.MAX_SAFE_INTEGER) - (b.start.rank ?? Number.MAX_SAFE_INTEGER),
+    )
+    .filter(({ worker }, at, all) => all.findIndex((other) => other.worker.queue === worker.queue) === at);
   return [
-    ...workers.map((worker) => suggestWorkerTest(worker, queues, packages, graph)),
+    ...workers.map(({ worker, start }) => suggestWorkerTest(worker, start, queues, packages, graph)),
     ...packages.flatMap((owner) => findOtherWorkers(owner, packages, graph)),
     ...packages.flatMap((owner) => findTaskFolder(owner, packages)),
   ];
@@ -50,61 +76,48 @@ export function findWorkers(packages: readonly Package[], graph: ImportGraph): S
 
 function suggestWorkerTest(
   worker: QueueWorker,
+  start: StartCommand,
   queues: ReturnType<typeof readQueues>,
   packages: readonly Package[],
   graph: ImportGraph,
 ): Suggestion {
   const { library, file, queue } = worker;
-  const start = findStartCommand(worker.owner, graph, { file, packages });
-  const database = findDatabaseSetup(start.owner, packages, start.loads);
-  const job = queue === undefined ? undefined : guessJob(worker, queue, database ? packages : []);
+  const { owner } = start;
+  const title = `A ${library} worker${queue === undefined ? "" : ` of the queue ${queue}`}`;
+  const env = listTestSettings(owner, start.loads, graph.listLoadedFiles(file.path));
+  const mayReadRows =
+    findDatabaseSetup(owner, packages, start.loads) !== undefined ||
+    describeServices(owner).length > 0 ||
+    Object.keys(owner.manifest.dependencies).some((name) => OTHER_STORE.test(name));
+  if (mayReadRows || library === "Bull") {
+    const adds = queues.producers.filter((producer) => producer.queue === queue);
+    return suggestWithJobFile({ title, file, start, adds, env }, packages);
+  }
+  const suggest = (flags: CommandLineFlags, notes: string[]): Suggestion => {
+    const command = formatRerunCommand("app", { ...flags, envDefaults: findEnvDefaults(owner), env });
+    return { title, file, owner, command: formatAppCommand(command, start), notes };
+  };
+  if (queue === undefined)
+    return suggest({}, [
+      "The queue's name is computed at run time. This command starts the worker, and prints a test for its queues.",
+    ]);
+  const { name, data, options } = guessJob(worker);
   // A run that finds the producer reads its options itself. A copy in the command would go stale.
-  const isReadByRun = job && selectProducerOptions(queues, start.owner.folder, job.queue, job.name) !== undefined;
-  const flags: CommandLineFlags = {
-    ...(job &&
-      (library === "Bull"
-        ? { start: formatBullProducer(job) }
-        : listBullmqFlags(isReadByRun ? { ...job, options: undefined } : job))),
-    postgres: database?.setup,
-    envDefaults: findEnvDefaults(start.owner),
-    env: listTestSettings(start.owner, start.loads, graph.listLoadedFiles(file.path)),
-  };
-  const rows = database ? " If the job reads rows, add them in --postgres." : "";
-  return {
-    title: `A ${library} worker${job ? ` of the queue ${queue}` : ""}`,
-    file,
-    owner: start.owner,
-    command: formatAppCommand(formatRerunCommand("app", flags), start),
-    notes: [
-      ...(job
-        ? []
-        : [
-            "The queue's name is computed at run time. This command starts the worker, and prints a test for its queues.",
-          ]),
-      ...(job?.data ? [`Check the values in ${flags.data ? "--data" : "--start"}.${rows}`] : []),
-      ...(job && !job.options
-        ? [
-            `The producer's retry options could not be read. Add them ${flags.bullmq ? "with --job-options" : "in --start"}.`,
-          ]
-        : []),
-      ...(database?.notes ?? []),
-    ],
-  };
+  const jobOptions = selectProducerOptions(queues, owner.folder, queue, name) ? undefined : options;
+  return suggest({ bullmq: queue, jobName: name === queue ? undefined : name, data, jobOptions }, [
+    ...(data ? ["Check the values in --data."] : []),
+    ...(options ? [] : ["The producer's retry options could not be read. Add them with --job-options."]),
+  ]);
 }
 
-/** A job for a test. Its data and options are JSON. */
+/** A job that carries its own data. Its data and options are JSON. */
 interface Job {
-  queue: string;
   name: string | undefined;
   data: string | undefined;
   options: string | undefined;
 }
 
-function guessJob(
-  { file, jobName, data: sent, options }: QueueWorker,
-  queue: string,
-  packages: readonly Package[],
-): Job {
+function guessJob({ file, jobName, data: sent, options }: QueueWorker): Job {
   // The handler is in the worker's file, or in a file that it imports.
   const handler =
     [file.text, ...listImportedFiles(file.path).map(readSource)].find((text) => /\bjob\.data\b/.test(text)) ??
@@ -112,41 +125,10 @@ function guessJob(
   const retries = { attempts: options.attempts, ...("backoff" in options && { backoff: options.backoff }) };
   const data = { ...Object.fromEntries(listDataFields(handler).map((key) => [key])), ...Object(sent) };
   return {
-    queue,
     name: jobName ?? DISPATCH.exec(handler)?.[1],
-    data: Object.keys(data).length > 0 ? formatJobData(data, packages) : undefined,
+    data: Object.keys(data).length > 0 ? formatJobData(data) : undefined,
     options: typeof retries.attempts === "number" && isFullyKnown(retries) ? JSON.stringify(retries) : undefined,
   };
-}
-
-const listBullmqFlags = ({ queue, name, data, options }: Job): CommandLineFlags => ({
-  bullmq: queue,
-  jobName: name === queue ? undefined : name,
-  data,
-  jobOptions: options,
-});
-
-/** `--start` runs once for each job only if it contains the job's id. */
-const withJobId = (data = "{}"): string =>
-  addsOneJob(data) ? data : JSON.stringify({ ...JSON.parse(data), id: "{id}" });
-
-const formatScript = (script: string): string => `node -e "${script.replace(/["$`\\]/g, "\\$&")}"`;
-
-/** A command that adds the job with the project's own copy of Bull. */
-function formatBullProducer({ queue, name, data, options }: Job): string {
-  const given = [name && JSON.stringify(name), withJobId(data), options].filter(Boolean).join(", ");
-  return formatScript(
-    `new (require("bull"))(${JSON.stringify(queue)}, process.env.REDIS_URL).add(${given}).then(() => process.exit())`,
-  );
-}
-
-/** A command that adds the job with the project's own pg-boss. Only its newer versions export the class by name. */
-function formatPgBossProducer({ queue, data, options }: PgBossJob, packages: readonly Package[]): string {
-  const given = [JSON.stringify(queue), withJobId(formatJobData(data, packages)), JSON.stringify(options)];
-  return formatScript(
-    'import("pg-boss").then((all) => new (all.PgBoss ?? all.default)(process.env.DATABASE_URL).start())' +
-      `.then((boss) => boss.send(${given.filter(Boolean).join(", ")})).then(() => process.exit())`,
-  );
 }
 
 /** Matches the first job name that a handler tests for. */
@@ -177,7 +159,7 @@ function formatCeleryWorker(module: string, { sources }: Package): string {
 }
 
 function findOtherWorkers(owner: Package, packages: readonly Package[], graph: ImportGraph): Suggestion[] {
-  return OTHER_QUEUES.flatMap(({ name, pattern, start: startOf }) => {
+  return OTHER_QUEUES.flatMap(({ name, pattern, add, start: startOf }) => {
     const isNode = startOf === undefined;
     if (isNode && !Object.hasOwn(owner.manifest.dependencies, name.toLowerCase())) return [];
     const file = owner.sources.find(
@@ -186,7 +168,7 @@ function findOtherWorkers(owner: Package, packages: readonly Package[], graph: I
     if (!file) return [];
     const module = file.name.replace(/(\/__init__)?\.py$/, "").replaceAll("/", ".");
     const start = isNode ? findStartCommand(owner, graph, { file, packages }) : { owner, line: startOf(module, owner) };
-    return suggestWithOwnProducer(name, file, start, packages);
+    return suggestWithJobFile({ title: `A ${name} worker`, file, start, adds: listAdds(owner, file, add) }, packages);
   });
 }
 
@@ -200,30 +182,29 @@ function findTaskFolder(owner: Package, packages: readonly Package[]): Suggestio
   if (script === undefined || !file) return [];
   const build = file.name.endsWith("ts") && scripts.build !== undefined ? "npm run build" : undefined;
   const start = { owner, build, line: `npm run ${shellLiteral(script)}` };
-  return [suggestWithOwnProducer("graphile-worker", file, start, packages)];
+  const adds = listAdds(owner, file, GRAPHILE_ADD);
+  return [suggestWithJobFile({ title: "A graphile-worker worker", file, start, adds }, packages)];
 }
 
-function suggestWithOwnProducer(
-  library: string,
-  file: SourceFile,
-  start: StartCommand,
-  packages: readonly Package[],
-): Suggestion {
-  const database = findDatabaseSetup(start.owner, packages);
-  const job = library === "pg-boss" ? findPgBossJob(file, start.owner) : undefined;
-  const command = formatRerunCommand("app", {
-    start: job ? formatPgBossProducer(job, packages) : "ADD-JOB {id}",
-    postgres: database?.setup,
-    envDefaults: findEnvDefaults(start.owner),
-  });
-  return {
-    title: `A ${library} worker`,
-    file,
-    owner: start.owner,
-    command: formatAppCommand(command, start),
-    notes: [
-      job ? "Check the values in --start." : "Replace ADD-JOB with a command that adds one job.",
-      ...(database?.notes ?? []),
-    ],
-  };
+/** The first match of a pattern in each file that has the worker's language. */
+const listAdds = ({ sources }: Package, worker: SourceFile, pattern: RegExp): AddCall[] =>
+  sources
+    .filter(({ name, isTest }) => !isTest && JAVASCRIPT.test(name) === JAVASCRIPT.test(worker.name))
+    .map((file) => ({ file, offset: file.text.search(pattern) }))
+    .filter(({ offset }) => offset >= 0);
+
+interface FoundWorker extends Pick<Suggestion, "title" | "file"> {
+  start: StartCommand;
+  adds: readonly AddCall[];
+  env?: string[];
+}
+
+function suggestWithJobFile({ title, file, start, adds, env }: FoundWorker, packages: readonly Package[]): Suggestion {
+  const { owner } = start;
+  // The file also loads the producer's code, which may use a database that the worker does not.
+  const database = findDatabaseSetup(owner, packages, start.loads) ?? findDatabaseSetup(owner, packages);
+  const jobFile = suggestJobFile(file, adds, owner);
+  const flags = { start: jobFile.start, postgres: database?.setup, envDefaults: findEnvDefaults(owner), env };
+  const command = formatAppCommand(formatRerunCommand("app", flags), start);
+  return { title, file, owner, command, notes: [jobFile.note, ...describeServices(owner), ...(database?.notes ?? [])] };
 }

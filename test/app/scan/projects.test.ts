@@ -68,7 +68,7 @@ describe("a worker", () => {
             order() { this.queue.add("charge", {}, { attempts: 2 }); }
           }`,
       },
-      `(cd apps/api && npm run build && app --bullmq pay --job-name charge --postgres db/schema.sql -- npm run start:prod)`,
+      `(cd apps/api && npm run build && app --start 'npx tsx holdfast.job.ts {id}' --postgres db/schema.sql -- npm run start:prod)`,
     ],
     [
       "classes that the project exports again",
@@ -92,7 +92,7 @@ describe("a worker", () => {
           const mail = new Bull("mail", url, { defaultJobOptions: { attempts: 3 } }); mail.add({ to }); module.exports = { mail };`,
         "w.js": 'require("./q").mail.process(5, send); image.process(resize);',
       },
-      String.raw`app --start 'node -e "new (require(\"bull\"))(\"mail\", process.env.REDIS_URL).add({\"to\":\"user{id}@example.com\"}, {\"attempts\":3}).then(() => process.exit())"' -- node w.js`,
+      "app --start 'node holdfast.job.mjs {id}' -- node w.js",
     ],
     [
       "Bull in NestJS",
@@ -100,7 +100,7 @@ describe("a worker", () => {
         "w.ts": `import { Process, Processor } from "@nestjs/bull";
           @Processor("pay") export class Pay { @Process("charge") run() {} }`,
       },
-      expect.stringContaining(String.raw`(\"pay\", process.env.REDIS_URL).add(\"charge\", {\"id\":\"{id}\"})`),
+      "app --start 'npx tsx holdfast.job.ts {id}' -- npx tsx w.ts",
     ],
     [
       "a script that needs a missing .env",
@@ -134,9 +134,19 @@ describe("a worker", () => {
       "app --bullmq q -- node start.mjs",
     ],
     [
+      "an experiment on the same queue",
+      {
+        "package.json": manifest(["bullmq"], { demo: "node a-demo.js", worker: "node mail.js" }),
+        "a-demo.js": `${BULLMQ} new Worker("q", run);`,
+        "b-trial.js": `${BULLMQ} new Worker("q", run);`,
+        "mail.js": `${BULLMQ} new Worker("q", run);`,
+      },
+      "app --bullmq q -- npm run worker",
+    ],
+    [
       "Celery",
       { "shop/tasks.py": 'app = Celery("shop")' },
-      "app --start 'ADD-JOB {id}' -- celery -A shop.tasks worker",
+      "app --start 'python holdfast_job.py {id}' -- celery -A shop.tasks worker",
     ],
   ])("with %s", async (_, files, command) => {
     expect(await listCommands(files)).toEqual([command]);
@@ -189,42 +199,48 @@ export const empty = () => ({});
 export const increment = (slots, replica, amount) => ({ ...slots, [replica]: (slots[replica] ?? 0) + amount });
 export const total = (slots) => Object.values(slots).reduce((sum, count) => sum + count, 0);
 export const merge = (a, b) => ({ ...a, ...Object.fromEntries(Object.keys(b).map((id) => [id, Math.max(a[id] ?? 0, b[id])])) });`;
-const WALL_CLOCK_CLASS = `type State = [text: string, at: number];
-export class LwwText {
-  state: State = ["", 0];
-  constructor(readonly peer: string) {}
-  get value() { return this.state[0]; }
-  set(text: string) { this.state = [text, Date.now()]; }
-  merge(state: State) { if (state[1] > this.state[1]) this.state = state; }
-}`;
 const COUNTER_OF_OPERATIONS = `// A CRDT whose replicas exchange operations.
 export class Tally {
   value = 0;
   increment(amount) { this.apply({ amount }); return { amount }; }
   apply(operation) { this.value += operation.amount; }
 }`;
-const COMMONJS_SET = `class GSet {
-  constructor() { this.all = new Set(); }
-  add(element) { this.all.add(element); return this; }
-  values() { return [...this.all].sort(); }
-  merge(other) { for (const element of other.all) this.add(element); }
+
+/** The first file that a scan tells the user to save. */
+function readTemplate(text) {
+  const [, path, source] = /save this as (\S+), .*\n((?: {4}.*\n)+)/.exec(text);
+  return { path, source };
 }
-module.exports = GSet;`;
 
 test.each([
-  ["src/likes.mjs", 0, COUNTER_FUNCTIONS],
-  ["src/text.ts", 1, WALL_CLOCK_CLASS],
-  ["set.cjs", 0, COMMONJS_SET],
-  ["src/tally.mjs", 0, COUNTER_OF_OPERATIONS],
-])("the definition for the CRDT in %s runs, and exits with %d", async (name, code, source) => {
-  const cwd = project({ [name]: source });
+  [
+    "states",
+    COUNTER_FUNCTIONS,
+    [
+      "crdt.empty()",
+      "(app.data = crdt.increment(app.data, app.id, 1))",
+      "app.data",
+      "(app.data = crdt.merge(app.data, theirs))",
+      "crdt.total(app.data)",
+    ],
+  ],
+  [
+    "operations",
+    COUNTER_OF_OPERATIONS,
+    ["new Tally()", "app.data.increment(1)", "app.data.apply(operation)", "app.data.value"],
+  ],
+])("the template for a CRDT of %s is refused until it is filled in, and then passes", async (model, crdt, values) => {
+  const cwd = project({ "src/likes.mjs": crdt });
   const text = formatScan(await scanProject(cwd), cwd);
-  const [, path, definition] = /save this as (\S+), .*?\n(.*\}\);)/s.exec(text);
-  writeFileSync(join(cwd, path), definition);
-  const args = ["converge", "--crdt", `./${path}`, "--schedules", "30", "--threads", "1", "--seed", "1"];
-  const { exitCode, stdout, stderr } = await startHarness(args, cwd);
-  expect(exitCode, text + stdout + stderr).toBe(code);
-  expect(text.includes("hybrid logical clock")).toBe(code === 1);
+  let { path, source } = readTemplate(text);
+  if (model === "operations") source = source.replace(/ +actions:.*\n.*\n.*\n/, text.split("merge with:\n")[1]);
+  function run(definition) {
+    writeFileSync(join(cwd, path), definition);
+    return startHarness(["converge", "--crdt", `./${path}`, "--schedules", "30", "--threads", "1", "--seed", "1"], cwd);
+  }
+  expect(await run(source)).toMatchObject({ exitCode: 64, stderr: expect.stringContaining("a new replica") });
+  const { exitCode, stdout, stderr } = await run(source.replaceAll(/undefined \/\*.*?\*\//g, () => values.shift()));
+  expect(exitCode, text + stdout + stderr).toBe(0);
 });
 
 test.each([
@@ -326,18 +342,18 @@ test("a run says that it tested an example, until the example is edited", async 
 
 test("a CRDT without a merge function is found by its file name, unless it wraps a library", async () => {
   const scan = async (source) => {
-    const cwd = project({ "src/crdt.ts": `${source} export class Engine { applyOperation(operation) {} }` });
+    const cwd = project({ "src/crdt.ts": `${source} export class Engine { step(operation) {} }` });
     return formatScan(await scanProject(cwd), cwd);
   };
-  expect(await scan("")).toContain("A hand-written CRDT, in src/crdt.ts");
-  expect(await scan('import * as Y from "yjs";')).not.toContain("hand-written CRDT, in");
+  expect(await scan("")).toMatch(/A hand-written CRDT.*, in src.crdt.ts/);
+  expect(await scan('import * as Y from "yjs";')).not.toContain("hand-written CRDT");
 });
 
 test.each([
   [
     "pg-boss's fetch",
     { "package.json": manifest(["pg-boss"], { start: "node poll.js" }), "poll.js": 'await boss.fetch("mail");' },
-    "app --start 'ADD-JOB {id}' --postgres empty -- npm start",
+    "app --start 'node holdfast.job.mjs {id}' --postgres empty -- npm start",
   ],
   [
     "graphile-worker's folder of tasks",
@@ -349,7 +365,7 @@ test.each([
       }),
       "src/tasks/send.ts": "export default send;",
     },
-    "npm run build && app --start 'ADD-JOB {id}' --postgres empty -- npm run jobs",
+    "npm run build && app --start 'npx tsx holdfast.job.ts {id}' --postgres empty -- npm run jobs",
   ],
   [
     "a watcher's quoted command",
@@ -362,7 +378,7 @@ test.each([
   [
     "Celery's queues",
     { "tasks.py": 'app = Celery("shop")\napp.conf.task_routes = {"send": {"queue": "mail"}}' },
-    "app --start 'ADD-JOB {id}' -- celery -A tasks worker -Q celery,mail",
+    "app --start 'python holdfast_job.py {id}' -- celery -A tasks worker -Q celery,mail",
   ],
   [
     "PostgreSQL in a workspace package",
@@ -371,7 +387,7 @@ test.each([
       "jobs/package.json": manifest(["bullmq", "@shop/db"], { start: "node main.js" }),
       "jobs/main.js": `${BULLMQ} new Worker("mail", send);`,
     },
-    "(cd jobs && app --bullmq mail --postgres 'cd ../db && npx knex migrate:latest' -- npm start)",
+    "(cd jobs && app --start 'node holdfast.job.mjs {id}' --postgres 'cd ../db && npx knex migrate:latest' -- npm start)",
   ],
 ])("the scan knows %s", async (_, files, command) => {
   expect(await listCommands(files)).toEqual([command]);
@@ -387,29 +403,41 @@ test("a signal stops a scan that is busy reading", async () => {
   expect([exitCode ?? signal, stdout]).toEqual([expect.toBeOneOf([143, "SIGTERM"]), ""]);
 });
 
-test.each([
-  ["schema.sql", "CREATE TABLE order_items (id uuid PRIMARY KEY); CREATE TABLE users (id serial, token uuid);"],
-  ["tables.ts", 'pgTable("order_items", {\n id: uuid("id") }); pgTable("users", { id: serial("id") });'],
-  ["schema.prisma", "model OrderItem {\n id String @id @default(uuid())\n}\nmodel User {\n id Int @id\n}"],
-])("a job's data gets a UUID where %s has one, and no id in a limit or a flag", async (name, schema) => {
+test("a job's own data gets no id in a limit or a flag", async () => {
   const [command] = await listCommands({
-    "package.json": manifest(["bullmq", "pg"]),
-    [name]: schema,
-    "w.mjs": `${BULLMQ} import "pg";
-      new Worker("q", (job) => { const { orderItemId, userId, hourlyLimit, isRetry } = job.data; });`,
+    "w.mjs": `${BULLMQ} new Worker("q", (job) => { const { userId, hourlyLimit, isRetry } = job.data; });`,
   });
-  expect(command).toContain('{"orderItemId":"{uuid}","userId":"{id}","hourlyLimit":100,"isRetry":false}');
+  expect(command).toContain('{"userId":"{id}","hourlyLimit":100,"isRetry":false}');
 });
 
 test.each([
-  ["", 'boss.send(\\"mail\\", {\\"userId\\":\\"{id}\\"})'],
-  [", { retryLimit: 5 }", '{\\"userId\\":\\"{id}\\"}, {\\"retryLimit\\":5})'],
-  [", chooseOptions()", "ADD-JOB"],
-])("pg-boss's producer is copied only if its options '%s' can be read", async (options, expected) => {
-  const [command] = await listCommands({
-    "package.json": manifest(["pg-boss"], { start: "node w.js" }),
-    "w.js": 'boss.work("mail", send);',
-    "api.js": `response.send("ok"); boss.send("mail", { userId: user.id }${options});`,
+  ["bullmq", `${BULLMQ} new Worker("mail", send);`, 'new Queue("mail").add("welcome", { userId })'],
+  ["pg-boss", 'boss.work("mail", send);', 'boss.send("mail", { userId })'],
+])("the template for a job of %s calls the function that adds it, once it is filled in", async (queue, worker, add) => {
+  const cwd = project({
+    "package.json": manifest([queue, "pg"], { start: "node w.mjs" }),
+    "w.mjs": `import "pg"; ${worker}`,
+    "src/mail.mjs": `class Queue { add = (_, data) => console.log(data.userId); } const boss = { send: new Queue().add };
+      export const other = () => {};
+      export async function welcome(userId) { await ${add}; }`,
   });
-  expect(command).toContain(expected);
+  const { path, source } = readTemplate(formatScan(await scanProject(cwd), cwd));
+  function run(text) {
+    writeFileSync(join(cwd, path), text);
+    return execa("node", [path, "7"], { cwd, reject: false });
+  }
+  expect(source).toContain("src/mail.mjs:3");
+  expect(await run(source)).toMatchObject({ exitCode: 1, stderr: expect.stringContaining("TODO") });
+  expect(await run(source.replace(/throw .*/, "const userId = id;"))).toMatchObject({ exitCode: 0, stdout: "7" });
+});
+
+test("every other service is listed, with the options that provide or stub it", async () => {
+  const cwd = project({
+    "package.json": manifest(["bullmq", "mongoose", "@elastic/elasticsearch"]),
+    "w.mjs": `${BULLMQ} connect(process.env.MONGO_URI, process.env.ELASTIC_URL); new Worker("q", run);`,
+  });
+  const text = formatScan(await scanProject(cwd), cwd);
+  expect(text).toContain("app --start 'node holdfast.job.mjs {id}' -- node w.mjs");
+  expect(text).toContain("--allow-port 27017 --env MONGO_URI=mongodb://localhost:27017/test");
+  expect(text).toMatch(/--scenario stubs.mjs --env ELASTIC_URL=http:..localhost:9200\n.*\n +"localhost:9200"/);
 });
