@@ -11,6 +11,8 @@ const POSTPONE =
   "If the job's lock is busy, call job.moveToDelayed and throw DelayedError, which uses no attempt. See holdfast/examples/bullmq-handler.";
 const RELEASE_ON_FAILURE =
   "Release the job's lock or claim when its call fails, in a `finally` block, so that a retry can take it.";
+const FAIL_ONLY_AT_THE_END =
+  "The failed attempt stored a failure, and the retry took that as final. Store it only in the job's last attempt, or let a retry run a job that has failed.";
 const FAIL_WITH_CALL =
   "Throw when the call fails, and await it, so that the queue retries the job. fetch and some SDKs only return the error.";
 const ADD_RETRIES =
@@ -42,6 +44,20 @@ function findBlockingWrite({ timeline = [] }: FailedStep): TimelineEntry | undef
   const last = after.findLast((entry) => isDifferent(entry) || isCall(entry));
   if (!last || isCall(last)) return undefined;
   return before.findLast((early) => mayWrite(early) && readTarget(early) === readTarget(last));
+}
+
+/** Matches a write of a status such as `failed`, but not of a column with that name or of an error's message. */
+const FAILED_STATUS = /[= ]["']?(failed|FAILED|error|ERROR)["']?(?=,| [A-Za-z]|$)/;
+
+/** Whether the job's retry stopped at a key or table in which the refused attempt had stored its failure. */
+function stopsAtStoredFailure({ timeline = [] }: FailedStep): boolean {
+  const { after } = splitAtFault(timeline);
+  const last = after.findLast((entry) => isDifferent(entry) || isCall(entry));
+  if (!last || isCall(last)) return false;
+  return after
+    .slice(0, after.indexOf(last))
+    .filter((entry) => mayWrite(entry) && readTarget(entry) === readTarget(last))
+    .some(({ text }) => FAILED_STATUS.test(text.split(/ WHERE /i, 1)[0]!));
 }
 
 /**
@@ -76,6 +92,7 @@ export function adviseOnFailedCall(step: FailedStep, library: string, hasRetries
   if (state === "failed" && !hasRetries) return RETRY_OPTIONS[library] ?? ADD_RETRIES;
   if (state === "failed") return blocking ? RELEASE_ON_FAILURE : undefined;
   if (blocking && step.keepsLock) return RELEASE_ON_FAILURE;
+  if (state !== "completed" && stopsAtStoredFailure(step)) return FAIL_ONLY_AT_THE_END;
   if (blocking && state !== "completed") return markAfterwards(blocking);
   if (library === "Celery") return "Raise an exception when the call fails, and list it in the task's autoretry_for.";
   const mayDeleteJobs = isBull(library) || library === "graphile-worker";
