@@ -137,6 +137,8 @@ const crashStepSchema = z.object({
   expiredKey: z.object({ name: z.string(), ttlMs: z.number() }).optional(),
   /** True if the crash came before the job added a follow-up job, and no later attempt added it. */
   omitsFollowUp: z.boolean().optional(),
+  /** True if the queue failed the job after two crashes, and deleted that record as the user had configured. */
+  isRemovedOnFailure: z.boolean().optional(),
   /** True if a known queue had already let go of the job when the fault hit. */
   wasAcknowledged: z.boolean().optional(),
   /** How a job of a known queue ended. `retried`: it was completed after a failed attempt. */
@@ -152,9 +154,12 @@ const crashStepsSchema = z.object({
   /** True if the test was interrupted. `steps` then has the finished steps, whose failures may be unconfirmed. */
   isPartial: z.boolean().optional(),
   /**
-   * Crashes of only the job's child process, and of a worker that holds several jobs. `after` describes the situation.
+   * Crashes of only the job's child process, of a worker that holds several jobs, and of two attempts of one job.
+   * `after` describes the situation.
    */
-  otherCrashes: z.array(crashStepSchema.extend({ kind: z.enum(["child process", "several jobs"]) })).optional(),
+  otherCrashes: z
+    .array(crashStepSchema.extend({ kind: z.enum(["child process", "several jobs", "twice"]) }))
+    .optional(),
   /** The columns and keys that differed after a crash without failing the run, and why. */
   ignored: z.array(z.object({ field: z.string(), reason: z.string() })).optional(),
   library: z.string().optional(),

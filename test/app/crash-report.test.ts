@@ -122,3 +122,8 @@ test.each([
   const differences = [{ field: name, text: `${name}: 2, expected 1` }];
   expect(findRepeatedWrite({ outcome: "repeated", differences, timeline })?.place).toBe(place);
 });
+
+test("an interrupted crash test says how far it got", () => {
+  const [row] = report([enqueued, effect], { isPartial: true }).worker.rows;
+  expect(row).toMatchObject({ state: "not tested", outcome: "no failure in 2 steps so far" });
+});

@@ -59,7 +59,7 @@ export async function crashWorker(recipe: Recipe, bin = BIN) {
     seen: {
       steps: result.crashSteps?.steps.map(toHarm),
       status: result.status,
-      triesBatch: result.crashSteps?.otherCrashes?.length > 0,
+      triesBatch: result.crashSteps?.otherCrashes?.some(({ kind }) => kind !== "twice") === true,
     },
   };
 }

@@ -63,6 +63,8 @@ export function suggestFix(step: FailedStep, library?: string): string | undefin
     return `Make the parent requeue the job when its child dies${library === "Celery" ? ": set task_reject_on_worker_lost together with task_acks_late" : ", or give the job a retry"}.`;
   if (step.outcome === "lost" && step.kind === "several jobs")
     return "Acknowledge each job only after its own work, and requeue all of a dead worker's jobs before you remove its consumer or list.";
+  if (step.kind === "twice")
+    return "Move a job that has used up its attempts to a dead-letter queue, instead of deleting it.";
   if (!affectsOnlyData(step)) return undefined;
   // No transaction covers a file.
   if (step.differences!.some(({ field }) => isFileTable(field))) return undefined;

@@ -42,6 +42,7 @@ function describeCause(fault: StagedFault, { after, kind, refusal, outcome }: Fa
   if (refusal === 409) return `${nameProvider([after])} rejects a concurrent repeat with 409`;
   if (refusal === 200) return `${nameProvider([after])} lists a batch's entries as failed`;
   if (fault === "provider-error") return `${nameProvider([after])} refuses with ${refusal}`;
+  if (kind === "twice") return "two crashes interrupt it";
   if (kind === "child process") return "the child process that runs it is killed";
   return `${getSituation(fault).when}${kind ? " with several jobs" : ""}`;
 }

@@ -3,7 +3,7 @@
 
 import { CLAIMED_ONCE, IDEMPOTENT, SERIALIZABLE } from "../../contracts/app-scenario.ts";
 import { groupBy } from "../../core/collections.ts";
-import { formatNanoseconds } from "../../core/words.ts";
+import { formatCountWithNoun, formatNanoseconds } from "../../core/words.ts";
 import type { JobPairOutcome } from "../../races/search/job-pairs.ts";
 import type { ClaimRaceOutcome, DeliveryOutcomes } from "../../races/search/job-search.ts";
 import {
@@ -117,6 +117,10 @@ function addConditions(plan: AppPlan, seen: WorkerObservations, row: Row): Row {
   return conditions.length > 0 ? { ...row, conditions } : row;
 }
 
+/** The state of a row that got no verdict, for example because the run was interrupted, with how far it got. */
+const describeProgress = (passed: number, noun: string): Pick<Row, "state" | "outcome"> =>
+  passed > 0 ? { ...NOT_TESTED, outcome: `no failure in ${formatCountWithNoun(passed, noun)} so far` } : NOT_TESTED;
+
 function listDeliveryRows({ deliveries, redelivery, job }: WorkerObservations): Row[] {
   const verdict = redelivery?.properties?.find(({ name }) => name === IDEMPOTENT)?.state;
   const isLostAfterSkip = [redelivery?.counterexample, ...(redelivery?.further ?? [])].some((one) =>
@@ -125,7 +129,9 @@ function listDeliveryRows({ deliveries, redelivery, job }: WorkerObservations): 
   return (["afterwards", "concurrently"] as const).map((kind): Row => {
     const row = { fault: "redeliver", situation: DELIVERIES[kind] };
     if (job?.isDeliveredOnce) return { ...row, state: "not applicable", outcome: "the job has no retries" };
-    if (!deliveries[kind] || !verdict || verdict === "not tested") return { ...row, ...NOT_TESTED };
+    if (!deliveries[kind]) return { ...row, ...NOT_TESTED };
+    if (!verdict || verdict === "not tested")
+      return { ...row, ...describeProgress(deliveries[kind].harm ? 0 : deliveries[kind].schedules, "schedule") };
     const { harm = kind === "concurrently" && isLostAfterSkip ? "lost if the first dies" : undefined } =
       deliveries[kind];
     if (!harm) return { ...row, ...ONCE };
@@ -154,7 +160,7 @@ function makeJobPairRow({ jobPair, redelivery }: WorkerObservations, plan: AppPl
   const row = { fault: "second-job", situation: `a different job runs at ${where}` };
   if (verdict === "violated") return { ...row, state: "failed", outcome: harm ?? "wrong result" };
   if (obstacle) return { ...row, state: "not applicable", outcome: obstacle };
-  return verdict === "held" ? { ...row, ...ONCE } : { ...row, ...NOT_TESTED };
+  return { ...row, ...(verdict === "held" ? ONCE : describeProgress(harm ? 0 : steps, "step")) };
 }
 
 function makeFaultRow(seen: WorkerObservations, plan: AppPlan, fault: StagedFault): Row {
@@ -177,14 +183,21 @@ function makeFaultRow(seen: WorkerObservations, plan: AppPlan, fault: StagedFaul
   const steps = listSteps(seen, fault);
   if (fault === "provider-slow" && Array.isArray(seen.outcomes[fault]) && steps.length === 0)
     return { ...row, state: "not applicable", outcome: "the job did not repeat its read" };
-  const describe = (step: CrashStep) =>
-    points.includes(step)
-      ? `${step.outcome} at step ${points.indexOf(step) + 1}`
-      : `${step.outcome}${step.refusal === 429 || step.refusal === 409 ? ` after ${step.refusal}` : ""}`;
+  function describe(step: FailedStep): string {
+    if (points.includes(step)) return `${step.outcome} at step ${points.indexOf(step) + 1}`;
+    if (step.kind === "twice") return `${step.outcome} after a second crash`;
+    return `${step.outcome}${step.refusal === 429 || step.refusal === 409 ? ` after ${step.refusal}` : ""}`;
+  }
   const [failed, excused] = [steps.find(isCrashFailure), steps.find(({ excuse }) => excuse)];
   if (failed) return { ...row, state: "failed", outcome: describe(failed) };
   const ofCheck = seen.checkFailures.find((failure) => failure.fault === fault);
   if (ofCheck) return { ...row, state: "failed", outcome: CHECK_CLASSES[ofCheck.check] };
+  if (fault === "worker-kill" && seen.crashSteps?.isPartial && !points.some(isCrashFailure))
+    return {
+      fault,
+      situation: "a crash at each step",
+      ...describeProgress(points.filter(({ outcome }) => outcome !== "unknown").length, "step"),
+    };
   if (steps.length === 0 || steps.some(({ outcome }) => outcome === "unknown")) return { ...row, ...NOT_TESTED };
   const passed = fault === "provider-slow" ? TIMES_OUT : ONCE;
   const outcome = excused ? { state: "not guaranteed" as const, outcome: describe(excused) } : passed;
@@ -237,6 +250,8 @@ function listLimits(seen: WorkerObservations, plan: AppPlan, property: string): 
     const calls = listAffectedCalls(step);
     return (calls.length > 0 ? calls : (seen.job?.calls ?? [])).map(describeCallInFlight);
   });
+  if (listSteps(seen, "worker-kill").some(({ isRemovedOnFailure }) => isRemovedOnFailure))
+    messages.push("A job that two crashes interrupt fails, and your removeOnFail then deletes its record.");
   return [...[...new Set(messages)].map((message) => ({ property, message })), ...(seen.redelivery?.limits ?? [])];
 }
 

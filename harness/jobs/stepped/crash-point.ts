@@ -8,17 +8,20 @@ import { assumeHarmlessRepeats, assumeHarmlessWrite, assumeKeys, hasKeys } from 
 import { type AppPlan, hasSelfReportedEffects } from "../../service/plan.ts";
 import { remembersKey } from "../../service/providers/idempotency-keys.ts";
 import { listAssumedRetries } from "../../service/queues/job-options.ts";
+import { identifyJob } from "../../service/queues/known-job.ts";
+import { listKnownJobs } from "../../service/queues/known-jobs.ts";
 import type { Assumption } from "../../verdict/property.ts";
 import { type Difference, listAssumedHosts } from "./compare-effects.ts";
 import { ControlRuns } from "./controls.ts";
 import type { SuspectedHarm } from "./crash-testbed.ts";
-import { isCompleted, omitsFollowUp, readEnding } from "./job-state.ts";
+import { hasOpenJob, isCompleted, omitsFollowUp, readEnding, usesKnownQueue } from "./job-state.ts";
 import { listAllEffects, type RecoveryChecker } from "./judge.ts";
+import { type Obstacle, toState } from "./other-crashes.ts";
 import type { CrashState, JobRecording } from "./record.ts";
 import { CrashRecovery, type Recovery } from "./recover.ts";
 import type { TimedJob } from "./run-workers.ts";
 import type { JobEffect, Snapshot } from "./snapshot.ts";
-import { listCrashLeftovers, listJobHolders } from "./stored-job.ts";
+import { hasFailureRecord, listCrashLeftovers, listJobHolders } from "./stored-job.ts";
 
 const ALLOWED_FAILURES_BY_GUARANTEE: Record<NonNullable<AppPlan["guarantee"]>, readonly CrashStep["outcome"][]> = {
   "exactly-once": [],
@@ -38,6 +41,8 @@ export class CrashPointTester {
   private readonly recoverer: CrashRecovery;
   private readonly recoveries = new Map<CrashState, Recovery>();
   private readonly selectInFlight: SelectCalls | undefined;
+  /** The latest crash before any call, with the data when the next attempt was about to make its first call. */
+  private secondAttempt: { first: CrashState; snapshot: Snapshot } | undefined;
 
   /**
    * @param selectInFlight the calls that the fault kept the worker from recording, so that it cannot avoid repeating
@@ -73,7 +78,12 @@ export class CrashPointTester {
       // An attempt that took noise for the job's work stopped at the wrong time.
       return summarize() === before ? attempt : await recover(more);
     };
-    let recovery = await recover();
+    const isBeforeCalls = state.effectsBefore.length === 0 && !options.earlier && !this.selectInFlight;
+    let recovery = await (isBeforeCalls ? this.noteSecondAttempt(state, recover) : recover());
+    // The snapshot has delayed a call, which a duration that the job stores may show.
+    const differences = Object.values(judge.compare(state, recovery)).flat();
+    if (isBeforeCalls && this.secondAttempt?.first === state && differences.some(({ isOutlier }) => isOutlier))
+      recovery = await recover();
     if (!this.selectInFlight && this.buildRows(state, recovery).some(({ repeatsEarlierCalls }) => repeatsEarlierCalls))
       this.job.concurrentCalls ??= await controls.countConcurrentCalls();
     // The fast clock may itself cause a loss or a repeat. A missed deadline was observed before it.
@@ -94,6 +104,69 @@ export class CrashPointTester {
         message: `${checkFailure.message} The fault had hit after ${state.command}.`,
       });
     return rows;
+  }
+
+  /** Saves the data at the first call of a recovery. That is what a second crash would leave, at no further start. */
+  private async noteSecondAttempt(first: CrashState, recover: () => Promise<Recovery>): Promise<Recovery> {
+    const { testbed } = this.job;
+    let saving: Promise<Snapshot | undefined> | undefined;
+    // On a fast clock, the snapshot could outlast the call's timeout.
+    const save = async () => (testbed.clock?.programSpeed === 1 ? await testbed.takeSnapshot() : undefined);
+    testbed.beforeCall = () => (saving ??= save().catch(() => undefined));
+    const recovery = await recover().finally(() => (testbed.beforeCall = undefined));
+    const snapshot = await saving;
+    // A call that was not the recovery's own came from a control run.
+    if (snapshot?.effects.length === 0 && recovery.snapshots.some(({ effects }) => effects.length > 0))
+      this.secondAttempt = { first, snapshot };
+    return recovery;
+  }
+
+  /**
+   * Crashes the job's next attempt too, before its first call. A queue may give up on such a job, so only a loss
+   * without any record fails.
+   */
+  async crashAgain(onSweeperWait: (activity: string) => void): Promise<CrashStep[] | Obstacle> {
+    const { job, judge } = this;
+    const { testbed, recording } = job;
+    if (!testbed.job?.calls.length) return { obstacle: "the job makes no outside call" };
+    if (testbed.fixedClockReason) return { obstacle: "it needs a clock that can be advanced" };
+    if (!this.secondAttempt) return { obstacle: "no redelivery was seen at normal speed" };
+    const { first, snapshot } = this.secondAttempt;
+    const state = toState("a second crash", snapshot, []);
+    const hasRun = ({ effects }: Snapshot) => effects.length > 0;
+    // Bull and BullMQ fail a job that stalls twice, and delete it only if `removeOnFail` says so.
+    const isRemoved = (now: Snapshot) =>
+      recording.library?.name.startsWith("Bull") === true &&
+      usesKnownQueue(recording) &&
+      !listKnownJobs(now).some((one) => listKnownJobs(snapshot).map(identifyJob).includes(identifyJob(one)));
+    const isFailed = (now: Snapshot) => readEnding(recording, [now])?.state === "failed";
+    const isDecided = (now: Snapshot) => hasRun(now) || isFailed(now) || isRemoved(now);
+    const isKept = ({ snapshots }: Recovery) =>
+      snapshots.some(isDecided) || hasFailureRecord(recording, snapshot, snapshots.at(-1)!, testbed.job!.data);
+    const options = { isDecided, onSweeperWait, onSuspectedLoss() {} };
+    // A record passes however long the job stays there, so only the confirmation of a loss needs the full waits.
+    let recovery = await new CrashRecovery({ ...job, hasConfirmedLoss: true }, judge).recover(state, options);
+    if (!isKept(recovery)) recovery = await this.recoverer.recover(state, { ...options, earlier: recovery });
+    const end = recovery.snapshots.at(-1)!;
+    const step = { after: state.command, changed: [], backAfterMs: recovery.backAfterMs };
+    // Workers whose queue has failed the job can serve the next situation.
+    testbed.isAtRest ||= isFailed(end) && !hasOpenJob(recording, end);
+    if (!recovery.snapshots.some(hasRun) && isRemoved(end))
+      return [{ ...step, outcome: "safe", isRemovedOnFailure: true }];
+    if (isKept(recovery)) return [{ ...step, outcome: "safe" }];
+    if (recovery.isUnconfirmed || recovery.periods.some(({ isFast }) => isFast))
+      return { obstacle: "a run on a fast clock was inconclusive" };
+    const firstRecovery = this.recoveries.get(first)!;
+    const callAt = firstRecovery.timeline.findIndex(({ kind }) => kind === "output");
+    const earlier = this.tell(first, 0, { ...firstRecovery, timeline: firstRecovery.timeline.slice(0, callAt) }).slice(
+      1,
+    );
+    const crash = { atMs: earlier.at(-1)!.atMs, process: "worker-2", kind: "fault" as const, text: "is killed too" };
+    recovery.timeline = recovery.timeline.map((entry) => ({ ...entry, process: "worker-3" }));
+    return this.buildRows({ ...state, timeline: [...earlier, crash] }, recovery).map((row) => ({
+      ...row,
+      outcome: "lost",
+    }));
   }
 
   /** Judges a state in which the job has ended, so that there is nothing to recover. */

@@ -86,6 +86,8 @@ export class CrashTestbed {
   isPostponed: (job: KnownJob) => boolean = () => false;
   /** Decides what a stub does with an outside call. */
   onCall: ((call: OutsideEffect) => Promise<ProviderFault | undefined>) | undefined;
+  /** Awaited before a stub accepts an outside call. Unlike `onCall`, it stands for no fault. */
+  beforeCall: (() => Promise<unknown>) | undefined;
   /** Told whether the job seems to be lost after a step, before that is confirmed. */
   onSuspicion: ((after: string, harm: SuspectedHarm | undefined) => void) | undefined;
   /** The calls since the last provider fault began that the job does not make without a fault. */
@@ -123,6 +125,7 @@ export class CrashTestbed {
       return undefined;
     }
     const entry = traffic.addTimelineEntry(PROVIDER, "output", identity);
+    if (this.beforeCall) await this.beforeCall();
     const fault = await this.onCall?.(effect);
     const atMs = this.nowMs();
     const seen = { ...effect, atMs, text: identity, key: providerKey?.id };

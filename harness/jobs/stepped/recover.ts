@@ -64,6 +64,8 @@ interface RecoveryOptions {
   fastAttempt?: Recovery;
   /** The step that removes the job from its queue, if it is known. */
   acknowledgement?: CrashState | undefined;
+  /** If given, only the job's fate is of interest. The recovery stops once this is true, and runs no further check. */
+  isDecided?(now: Snapshot): boolean;
   /** Called before a wait for a periodic task that may requeue the job. */
   onSweeperWait(activity: string): void;
   /** Called if the job is still missing after all clock jumps, before the long wait that decides whether it is lost. */
@@ -163,8 +165,11 @@ export class CrashRecovery {
       wasComplete &&
       recovery.snapshots.slice(-1).some((now) => isCompleted(this.recording, now)) &&
       !this.isPending(state, recovery);
+    const isDecidedEarly = () => recovery.snapshots.some((now) => options.isDecided?.(now));
     const isSettled = () =>
-      isClosed() || (recovery.backAfterMs !== undefined && (wasComplete || !this.isPending(state, recovery)));
+      isDecidedEarly() ||
+      isClosed() ||
+      (recovery.backAfterMs !== undefined && (wasComplete || !this.isPending(state, recovery)));
     const noteDeadline = () => {
       recovery.isLate = !wasComplete && recovery.backAfterMs === undefined;
     };
@@ -187,7 +192,8 @@ export class CrashRecovery {
         mustWait: (now) =>
           (elapsedMs() < period.untilMs ||
             (isRetrying(now, testbed.isRunningJob(now)) && testbed.deployment.traffic.nowMs() < MAX_RETRY_WAIT_MS)) &&
-          !stopsWaiting(now),
+          !stopsWaiting(now) &&
+          !options.isDecided?.(now),
         isDone: (now) => hasReturned(now) && plan.guarantee === "at-least-once" && !judge.comparesWrites && !plan.check,
       };
       let run = await runWorkers(job, until);
@@ -289,6 +295,7 @@ export class CrashRecovery {
       if (!wasComplete && recovery.backAfterMs === undefined) options.onSuspectedLoss();
       await waitForSweeper();
     }
+    if (options.isDecided) return recovery;
     if (!recovery.isUnconfirmed && !recovery.periods.some(({ isFast }) => isFast))
       recovery.checkFailure = await testbed.runCheck(state.effectsAfter);
     if (recovery.backAfterMs === undefined) recovery.blocksQueue = await this.blocksQueue(crash);

@@ -33,6 +33,8 @@ const OTHER_CRASHES = [
   { kind: "several jobs", name: "with several jobs in progress", stage: holdSeveralJobs },
 ] as const;
 
+const SIMPLER_CRASH_FAILED: Obstacle = { obstacle: "a simpler crash did not pass" };
+
 /** A recorded job, with the checker that knows its control runs. */
 export interface PreparedJob {
   job: TimedJob;
@@ -77,7 +79,7 @@ export async function killAtEachStep(
   const otherCrashes: ExtraCrashOutcome[] = [];
   const hasPassed = !steps.some((step) => isCrashFailure(step) || step.outcome === "unknown");
   async function testOtherCrash({ name, stage }: (typeof OTHER_CRASHES)[number]): Promise<CrashStep[] | Obstacle> {
-    if (!hasPassed) return { obstacle: "a simpler crash did not pass" };
+    if (!hasPassed) return SIMPLER_CRASH_FAILED;
     show(`a crash ${name}`);
     const staged = await stage(job, tester.controls.claim);
     if ("obstacle" in staged) return staged;
@@ -86,11 +88,13 @@ export async function killAtEachStep(
     const own = new CrashPointTester({ ...job, recording: staged.recording }, checker, (calls) => calls);
     return await testUntilFailure(own, staged.states, show);
   }
-  for (const crash of OTHER_CRASHES) {
-    const result = await testOtherCrash(crash).catch(toObstacle);
-    if ("obstacle" in result) leftOut.push(`worker-kill ${crash.name} (${result.obstacle})`);
-    else otherCrashes.push(...result.map((step) => ({ ...step, kind: crash.kind })));
+  function note(kind: ExtraCrashOutcome["kind"], name: string, result: CrashStep[] | Obstacle): void {
+    if ("obstacle" in result) leftOut.push(`worker-kill ${name} (${result.obstacle})`);
+    else otherCrashes.push(...result.map((step) => ({ ...step, kind })));
   }
+  if (hasPassed) show("a second crash of the same job");
+  note("twice", "twice in one job", hasPassed ? await tester.crashAgain(show) : SIMPLER_CRASH_FAILED);
+  for (const crash of OTHER_CRASHES) note(crash.kind, crash.name, await testOtherCrash(crash).catch(toObstacle));
   const { fixedClockReason } = testbed;
   return {
     crashSteps: {

@@ -94,3 +94,29 @@ export function isLossCausedByQueueLibrary(
  */
 export const hasOwnData = (recording: JobRecording, crash: Snapshot): boolean =>
   listJobLocations(recording, crash).some((place) => !recording.library?.owns(place));
+
+/**
+ * Whether a job that never returned has left a record: it is stored as before or in a new place, or new workers have
+ * written to its own data or to a place that neither attempt has used, such as a table of failures.
+ * @param ownData the tables and key patterns in which the job leaves its data
+ */
+export function hasFailureRecord(
+  recording: JobRecording,
+  crash: Snapshot,
+  now: Snapshot,
+  ownData: readonly string[],
+): boolean {
+  const { empty, queued, states, heartbeatPlaces = [] } = recording;
+  const used = [...states.flatMap(({ changed }) => changed), ...listChangedData(queued, crash)];
+  const usual = new Set([...used.map(keyPattern), ...heartbeatPlaces]);
+  const own = [...ownData, ...listChangedData(empty, queued)];
+  const isRecord = (place: string) =>
+    !usual.has(keyPattern(place)) || own.includes(place) || own.includes(toKeyTableName(place));
+  // A counter of attempts also names the job, so it is not enough that some holder remains.
+  const [held, holders] = [listJobHolders(recording, crash), listJobHolders(recording, now)];
+  return (
+    (held.length > 0 && held.every((place) => holders.includes(place))) ||
+    holders.some((place) => !held.includes(place)) ||
+    [...now.items].some(([id, { place }]) => !isSameItem(id, now, crash) && isRecord(place))
+  );
+}

@@ -51,7 +51,10 @@ export interface ClaimRaceOutcome {
  * must assume.
  */
 export type DeliveryOutcomes = Partial<
-  Record<"afterwards" | "concurrently", { harm: "repeated" | "key reused" | undefined; assumptions: Assumption[] }>
+  Record<
+    "afterwards" | "concurrently",
+    { harm: "repeated" | "key reused" | undefined; assumptions: Assumption[]; schedules: number }
+  >
 >;
 
 /**
@@ -167,7 +170,8 @@ export class JobRedeliveryTester {
     const kind = task.trial.mode === "redelivered" ? "concurrently" : "afterwards";
     const assumptions = [...(deliveries[kind]?.assumptions ?? []), ...listAssumptions(task, judged)];
     const harm = run.outcome?.reusedKeys?.length ? "key reused" : "repeated";
-    if (!deliveries[kind]?.harm) deliveries[kind] = { harm: isHarmful ? harm : undefined, assumptions };
+    const schedules = (deliveries[kind]?.schedules ?? 0) + 1;
+    if (!deliveries[kind]?.harm) deliveries[kind] = { harm: isHarmful ? harm : undefined, assumptions, schedules };
   }
 
   /**
