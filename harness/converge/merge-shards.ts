@@ -41,8 +41,10 @@ export function mergeRuns(
 ): ConvergeRun {
   const [first] = parts;
   if (!first) throw new Error("there are no shards to merge");
+  // Shard 0 comes first, because only it runs the closing schedules and the long run, and says which it skipped.
+  const inOrder = parts.toSorted((a, b) => a.shard.index - b.shard.index);
   const runs = names.flatMap((name) => {
-    const pieces = parts.flatMap(({ shard, run }) => {
+    const pieces = inOrder.flatMap(({ shard, run }) => {
       const crdt = run.crdts.find((one) => one.name === name);
       return crdt ? [{ shard, crdt, run }] : [];
     });
