@@ -22,6 +22,7 @@ import { type SignalWatch, signalExitCodes, watchSignals } from "./signals.ts";
 
 /** Runs the command that the arguments of this process name, and gives the exit code. Never rejects. */
 export async function runCommandLine(streams: Pick<CommandIo, "stdout" | "stderr">): Promise<number> {
+  const startedAt = new Date();
   const argv = process.argv.slice(2);
   const environment = process.env;
   const cwd = process.cwd();
@@ -33,7 +34,7 @@ export async function runCommandLine(streams: Pick<CommandIo, "stdout" | "stderr
     const { reportError } = await import("./report-error.ts");
     const { text, exitCode } = reportError(error, runFolder, watch?.interruptedBy());
     streams.stderr(`${text}\n`);
-    await noteFailedStart(exitCode, argv, outFolder);
+    await noteFailedStart(exitCode, argv, outFolder, startedAt);
     return exitCode;
   };
   // Errors that nobody caught are reported in the same way. The supervisor cleans up after the run.
@@ -94,7 +95,7 @@ export async function runCommandLine(streams: Pick<CommandIo, "stdout" | "stderr
         },
       });
       // A command in a sandbox reports its own errors.
-      await noteFailedStart(code, argv, outFolder);
+      await noteFailedStart(code, argv, outFolder, startedAt);
       const interruptedBy = watch.interruptedBy();
       return interruptedBy === undefined || command.untilSignal ? code : signalExitCodes[interruptedBy];
     } catch (error) {
@@ -116,12 +117,12 @@ const TEST_COMMANDS = ["app", "bench", "converge", "explore", "lock", "matrix"];
 const ERROR_EXIT_CODES = [64, 69, 70];
 
 /** @param out the value of `--out`. Undefined if the options could not be parsed */
-async function noteFailedStart(exitCode: number, argv: readonly string[], out: unknown): Promise<void> {
+async function noteFailedStart(exitCode: number, argv: readonly string[], out: unknown, startedAt: Date): Promise<void> {
   const [command = ""] = argv;
   if (!ERROR_EXIT_CODES.includes(exitCode) || !TEST_COMMANDS.includes(command) || argv.includes("--dry-run")) return;
   const { markFailedStart } = await import("../results/failed-start.ts");
   const typed = argv.find((_, index) => argv[index - 1] === "--out");
-  markFailedStart(String(out ?? typed ?? process.env.HARNESS_OUT ?? "harness-results"), command);
+  markFailedStart(String(out ?? typed ?? process.env.HARNESS_OUT ?? "harness-results"), command, startedAt);
 }
 
 /** Runs a command, in a sandbox if it loads the user's code. */

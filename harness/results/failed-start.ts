@@ -10,10 +10,10 @@ const markerPath = (out: string, command: string): string => join(out, `.${comma
  * Records when a command began that has ended with an error, so that a run which it stored is newer than its marker.
  * A folder without runs needs no marker, and stays untouched.
  */
-export function markFailedStart(out: string, command: string): void {
+export function markFailedStart(out: string, command: string, startedAt: Date): void {
   if (!existsSync(join(out, "latest"))) return;
   // A folder that cannot be written to must not replace the command's own error.
-  tryOr(() => writeFileSync(markerPath(out, command), new Date(performance.timeOrigin).toISOString()), undefined);
+  tryOr(() => writeFileSync(markerPath(out, command), startedAt.toISOString()), undefined);
 }
 
 /** When the last failed attempt of this command began, as an ISO time. Undefined if it never did. */
