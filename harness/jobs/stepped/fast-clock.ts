@@ -4,6 +4,7 @@
 
 import { filterPidsWithTcpSockets, hasOneTimerThread } from "../../core/supervisor/process-details.ts";
 import { MAX_REAL_WAIT_MS } from "../../service/clock-jumps.ts";
+import { isCompleted } from "./job-state.ts";
 import type { TimedJob } from "./run-workers.ts";
 import type { Snapshot } from "./snapshot.ts";
 
@@ -27,6 +28,11 @@ export const FAST_WAIT_MS = 960_000;
 const MAX_EXITS = 3;
 /** How long the workers get for a job that is ready, by their own clock. */
 const READY_JOB_WAIT_MS = 300_000;
+
+/** How long workers must have been idle, in real time, before their start-up cannot set a timer any more. */
+const STARTED_AFTER_IDLE_MS = 3_000;
+/** Matches the keys in which Bull and BullMQ keep their delayed and repeatable jobs. */
+const SCHEDULE_KEY = /:(delayed|repeat)$/;
 
 interface FastRun {
   snapshot: Snapshot;
@@ -78,12 +84,26 @@ export class FastClock {
       // The workers also log faster, which must not count as an endless loop.
       processes.beginSchedule();
       snapshot = await testbed.takeSnapshot();
+      if (idleMs >= STARTED_AFTER_IDLE_MS && this.isFinal(snapshot)) break;
     } while (!isDone(snapshot) && exits < MAX_EXITS && !hasWaited());
     const isActive = lastPacketMs > (firstPacketMs + elapsedMs()) / 2 || traffic.isBlocked();
     const clients = filterPidsWithTcpSockets(processes.listPids());
     // Traffic shows that one thread is alive. It says nothing about a sweeper in another thread or process.
     const hasRunTimers = exits === 0 && isActive && clients.length === 1 && clients.every(hasOneTimerThread);
     return { snapshot, elapsedMs: elapsedMs() - firstPacketMs, hasRunTimers };
+  }
+
+  /** Whether waiting can change nothing: the queue has completed the job, and no delayed job or timer remains. */
+  private isFinal(now: Snapshot): boolean {
+    const { testbed, recording } = this.job;
+    const { traffic, instruments } = testbed.deployment;
+    return (
+      recording.library?.name === "BullMQ or Bull" &&
+      isCompleted(recording, now) &&
+      traffic.isBlocked() &&
+      ![...now.keys.values()].some(({ key }) => SCHEDULE_KEY.test(String(key))) &&
+      instruments.lacksOwnTimers()
+    );
   }
 
   /**

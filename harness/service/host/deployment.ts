@@ -106,7 +106,7 @@ export class Deployment {
   private readonly surroundings: IsolatedEnvironment;
   readonly redis: RedisServer;
   readonly outside: StubRouter;
-  private readonly instruments: Instruments;
+  readonly instruments: Instruments;
   private readonly logins = new Logins();
   private recordedProducerVariables: Promise<Environment> | undefined;
   private producerInstruments: Promise<ProcessInstruments> | undefined;

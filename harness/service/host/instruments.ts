@@ -1,7 +1,8 @@
 // What every real run adds to the user's processes: routes to the stubs, and a hook in Node that reports the source
 // line of each request.
 
-import { chmodSync } from "node:fs";
+import { chmodSync, readFileSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
 import { resolveDistFile } from "../../core/folders.ts";
 import { isPackageInstalled } from "../../core/installed.ts";
 import { makeSupervisedTempFolder, type Supervisor } from "../../core/supervisor/parent.ts";
@@ -13,7 +14,7 @@ import { toScenarioError } from "../scenario/load.ts";
 import type { Environment } from "../shell.ts";
 import { SourceLineFinder } from "./places.ts";
 import type { TcpListenerGroup } from "./ports.ts";
-import { type PreloadSettings, SETTINGS_VARIABLE } from "./preload/settings.ts";
+import { type PreloadSettings, SETTINGS_VARIABLE, TIMER_REPORTS } from "./preload/settings.ts";
 
 interface InstrumentOptions
   extends Pick<StubRouterOptions, "stubs" | "traffic" | "ports" | "onUnstubbedHost" | "fail"> {
@@ -37,6 +38,8 @@ export class Instruments {
   readonly outside: StubRouter;
   private readonly ports: TcpListenerGroup;
   private readonly hasPostgres: boolean;
+  /** Undefined unless all processes are Node, and so report their timers. */
+  private readonly timersFile: string | undefined;
 
   constructor({ plan, cwd, supervisor, hasPostgres = false, fail, ...routing }: InstrumentOptions) {
     const folder = makeSupervisedTempFolder(supervisor);
@@ -44,6 +47,8 @@ export class Instruments {
     const isNodeOnly = listRoles(plan).every(({ command }) => runsOnlyNode(command, cwd));
     this.ports = routing.ports;
     this.hasPostgres = hasPostgres;
+    this.timersFile = isNodeOnly ? join(folder, "timers") : undefined;
+    if (this.timersFile) writeFileSync(this.timersFile, "");
     this.outside = new StubRouter({
       ...routing,
       folder,
@@ -54,11 +59,22 @@ export class Instruments {
     });
   }
 
+  /** Whether the workers have run on a fast clock, and have never started anything that could be a periodic task. */
+  lacksOwnTimers(): boolean {
+    const reports = this.timersFile ? readFileSync(this.timersFile, "utf8") : "";
+    return reports.includes(TIMER_REPORTS.watching) && !reports.includes(TIMER_REPORTS.found);
+  }
+
   /** Opens the ports of one process. @param inherited the environment that the process would have without them */
   async open(sender: Caller, inherited: Environment): Promise<ProcessInstruments> {
     const { variables, ...routes } = await this.outside.open(sender, inherited);
     const placesPort = sender && (await this.ports.listen((socket) => this.places.add(sender.name, socket)));
-    const settings: PreloadSettings = { ...routes, placesPort, mayPollQueue: this.hasPostgres };
+    const settings: PreloadSettings = {
+      ...routes,
+      placesPort,
+      mayPollQueue: this.hasPostgres,
+      timersFile: sender && this.timersFile,
+    };
     const hook = JSON.stringify(resolveDistFile("harness/service/host/preload/entry.js"));
     return {
       variables,

@@ -36,7 +36,12 @@ export interface PreloadSettings {
    * timers.
    */
   mayPollQueue?: boolean;
+  /** The file to which a process on a fast clock appends its `TIMER_REPORTS`. */
+  timersFile?: string | undefined;
 }
+
+/** A process reports that it watches for timers of the program's own, and that it has found one. */
+export const TIMER_REPORTS = { watching: "watching", found: "found" } as const;
 
 /** A queue library's timer: its next poll, or its next search for the jobs of dead workers. */
 export type QueueTimer = "poll" | "sweep";
