@@ -251,6 +251,8 @@ export const seriesPointSchema = z.object({
   acquireP90Ms: z.number().nullable(),
   acquireP99Ms: z.number().nullable(),
   acquireMaxMs: z.number().nullable(),
+  /** The acquire latencies in this time bucket, from which the median of several buckets is computed. */
+  acquireSample: z.object({ count: z.int(), valuesMs: z.array(z.number()) }).optional(),
 });
 
 /** One call of acquire: its round, its end in ms since the start of the load, and its duration in ms. */

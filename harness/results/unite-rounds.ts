@@ -9,7 +9,14 @@ import { mergeFindingLists } from "./causes.ts";
 import type { Status } from "./common-schema.ts";
 import { keepFirstFailurePerCause } from "./converge-causes.ts";
 import { type ConvergeCrdt, type ConvergeResult, mergeCrdtCoverage } from "./converge-schema.ts";
-import type { ArmResult, DuplicateRateBounds, LockResult, StatisticalPower, SweepPoint } from "./lock-schema.ts";
+import type {
+  AcquireChartPoints,
+  ArmResult,
+  DuplicateRateBounds,
+  LockResult,
+  StatisticalPower,
+  SweepPoint,
+} from "./lock-schema.ts";
 import type { RunResult } from "./result-schema.ts";
 
 /**
@@ -123,7 +130,7 @@ function statusOf(runs: readonly [RunResult, ...RunResult[]]): { status: Status;
  */
 function uniteLock(runs: readonly [LockResult, ...LockResult[]]): LockResult {
   const [first] = runs;
-  const numbered = runs.map((run, index) => renumbered(run, roundsBefore(runs, index)));
+  const numbered = runs.map((run, index) => renumberRounds(run, roundsBefore(runs, index)));
   const rounds = sum(runs, ({ plan }) => plan.rounds);
   return {
     ...first,
@@ -174,13 +181,21 @@ function roundsBefore(runs: readonly LockResult[], index: number): number {
   return sum(runs.slice(0, index), ({ plan }) => plan.rounds);
 }
 
-function renumbered(run: LockResult, before: number): LockResult {
+/** Numbers a run's rounds as if `before` rounds had preceded them. */
+export function renumberRounds(run: LockResult, before: number): LockResult {
+  const renumber = (calls: AcquireChartPoints["granted"]): AcquireChartPoints["granted"] =>
+    calls.map(([round, atMs, tookMs]) => [round + before, atMs, tookMs]);
   return {
     ...run,
     arms: run.arms.map((arm) => ({
       ...arm,
       rounds: arm.rounds.map((round) => ({ ...round, round: round.round + before })),
       series: arm.series.map((point) => ({ ...point, round: point.round + before })),
+      acquires: arm.acquires && {
+        granted: renumber(arm.acquires.granted),
+        refused: renumber(arm.acquires.refused),
+        failed: renumber(arm.acquires.failed),
+      },
     })),
     faults: run.faults.map((fault) => ({ ...fault, round: fault.round + before })),
     findings: run.findings.map((finding) => ({

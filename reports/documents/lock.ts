@@ -7,7 +7,9 @@ import {
   labelWithScope,
 } from "../../harness/results/figures/lock-figure.ts";
 import type { ArmResult, FaultRecord, LockResult } from "../../harness/results/lock-schema.ts";
-import type { ReportBlock, ReportDocument } from "../document.ts";
+import { renumberRounds } from "../../harness/results/unite-rounds.ts";
+import { sum } from "../../harness/statistics/sums.ts";
+import type { ReportBlock, ReportDocument, ReportSection } from "../document.ts";
 import { appendKeyBlockedDuration, groupFindingsByCause } from "../evidence/describe.ts";
 import { escapeAndTruncate, formatDuration, formatFaultTargets, formatNumber } from "../format.ts";
 import { drawRunTimeChart, type LockChartSeries } from "../html/charts/over-time.ts";
@@ -37,7 +39,9 @@ import { describeLatencyGrowth, describeMemoryUse, longRunSections, timelineTabl
 
 /** The report of `harness lock`: what went wrong, and the same jobs without and with the lock. */
 export function buildLockReport(result: LockResult): ReportDocument {
-  const { plan, findings, suspicions = [] } = result;
+  const { plan, parts, findings, suspicions = [] } = result;
+  // Each part of a long run numbers its rounds from 1.
+  const stored = parts ? renumberRounds(result, (parts.shown - 1) * plan.rounds) : result;
   const metrics = metricTable(result);
   const method = isClosedLoop(result) ? [] : explainMeasurementMethods(result);
   return {
@@ -123,12 +127,7 @@ export function buildLockReport(result: LockResult): ReportDocument {
         title: "Latency with pauses",
         blocks: [{ picture: () => drawPauseAndStallHistograms(result, timedArms(result)) }],
       },
-      {
-        id: "time",
-        title: "Over time",
-        lead: "Each dot is one acquire call. Higher dots took longer.",
-        blocks: [{ picture: () => drawRunTimeChart(timedArms(result), result.faults, plan.roundMs) }],
-      },
+      overTimeSection(stored),
       {
         id: "latency",
         title: "Latency by percentile",
@@ -136,9 +135,30 @@ export function buildLockReport(result: LockResult): ReportDocument {
         blocks: [{ picture: () => latencies(result, timedArms(result)) }],
       },
       { id: "advice", title: "Advice", blocks: advice(result) },
-      { id: "faults", title: "Plan and faults", blocks: planned(result) },
+      { id: "faults", title: "Plan and faults", blocks: planned(stored) },
     ],
   };
+}
+
+/** A long run stores the rounds of only one part, so the chart names these rounds and counts only their duplicates. */
+function overTimeSection(result: LockResult): ReportSection {
+  const { plan, parts, faults } = result;
+  const arms = timedArms(result).map(({ arm, ...style }) => {
+    const duplicated = parts ? sum(arm.rounds, ({ jobs }) => jobs.duplicated) : arm.jobs.duplicated;
+    return { ...style, arm: { ...arm, jobs: { ...arm.jobs, duplicated } } };
+  });
+  const scope = parts && parts.done > 1 ? `This chart shows only ${nameStoredRounds(parts, plan.rounds)}. ` : "";
+  return {
+    id: "time",
+    title: "Over time",
+    lead: `${scope}Each dot is one acquire call. Higher dots took longer.`,
+    blocks: [{ picture: () => drawRunTimeChart(arms, faults, plan.roundMs) }],
+  };
+}
+
+function nameStoredRounds({ shown, done }: NonNullable<LockResult["parts"]>, roundsPerPart: number): string {
+  const [first, last] = [(shown - 1) * roundsPerPart + 1, shown * roundsPerPart].map((round) => formatNumber(round));
+  return `${first === last ? `round ${first}` : `rounds ${first} to ${last}`} of ${formatNumber(done * roundsPerPart)}`;
 }
 
 const describeWarnings = (suspicions: LockResult["findings"]): string[] =>

@@ -2,8 +2,9 @@ import { TALLY_MS } from "../../contracts/history.ts";
 import type { LockPlan, PlannedArm } from "../../contracts/lock-plan.ts";
 import { mergeRoundMetrics } from "../../results/add-figures.ts";
 import type { AcquireChartPoints, ArmFigures, ArmResult, SeriesPoint } from "../../results/lock-schema.ts";
-import { summariseLatencies } from "../../statistics/histogram.ts";
+import { latencyAtPercentiles, summariseLatencies } from "../../statistics/histogram.ts";
 import { hasEnoughSamples, quantile, sorted, tailQuantile } from "../../statistics/quantiles.ts";
+import { sampleByRank } from "../../statistics/rank-sample.ts";
 import { summarizeEnqueueLag } from "../../statistics/starts.ts";
 import { sum } from "../../statistics/sums.ts";
 import { analyzeLockRound } from "../checks/round.ts";
@@ -164,7 +165,7 @@ function tally(times: readonly number[], stepOf: (atNs: number) => number): Map<
   return counts;
 }
 
-type Band = Pick<SeriesPoint, "acquireP50Ms" | "acquireP90Ms" | "acquireP99Ms" | "acquireMaxMs">;
+type Band = Pick<SeriesPoint, "acquireP50Ms" | "acquireP90Ms" | "acquireP99Ms" | "acquireMaxMs" | "acquireSample">;
 
 function acquireBand(tookNs: readonly number[]): Band {
   const values = sorted(tookNs);
@@ -174,15 +175,22 @@ function acquireBand(tookNs: readonly number[]): Band {
     acquireP90Ms: inMs(tailQuantile(values, 0.9)),
     acquireP99Ms: inMs(tailQuantile(values, 0.99)),
     acquireMaxMs: inMs(quantile(values, 1)),
+    acquireSample: sampleByRank(values.length, (shares) => shares.map((share) => quantile(values, share)! / 1e6)),
   };
 }
 
 function talliedBand(tallies: readonly Tally[]): Band {
-  const { count, p50Ms, p90Ms, p99Ms, maxMs } = mergeTalliedLatencies(tallies, "acquireHdr");
+  const { count, p50Ms, p90Ms, p99Ms, maxMs, hdr } = mergeTalliedLatencies(tallies, "acquireHdr");
+  const readMs = (shares: number[]): number[] =>
+    latencyAtPercentiles(
+      hdr,
+      shares.map((share) => 100 * share),
+    ).map(({ valueMs }) => valueMs);
   return {
     acquireP50Ms: p50Ms,
     acquireP90Ms: hasEnoughSamples(count, 0.9) ? p90Ms : null,
     acquireP99Ms: hasEnoughSamples(count, 0.99) ? p99Ms : null,
     acquireMaxMs: maxMs,
+    acquireSample: sampleByRank(count, readMs),
   };
 }

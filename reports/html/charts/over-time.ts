@@ -1,5 +1,6 @@
 import { line } from "d3-shape";
 import type { ArmResult, FaultRecord, JobCounts, SeriesPoint } from "../../../harness/results/lock-schema.ts";
+import { medianOfSamples } from "../../../harness/statistics/rank-sample.ts";
 import {
   formatDuration,
   formatFaultTargets,
@@ -294,8 +295,8 @@ export function chooseStepMs(arm: TimeSeries, most: number): number {
 }
 
 /**
- * When several steps become one, their counts are added. Quantiles cannot be added: the step then has the median of the
- * p50 values, and the highest of the other quantiles, so that nothing looks better than it was.
+ * When several steps become one, their counts are added. The step has the median of all their calls, and the highest of
+ * the other quantiles, so that nothing looks better than it was.
  */
 export function binTimeSeries(arm: TimeSeries, stepMs: number): Binned {
   const groups = Map.groupBy(arm.series, ({ round, atMs }) => `${round}:${Math.floor(atMs / stepMs)}`);
@@ -306,32 +307,28 @@ function merge(group: readonly SeriesPoint[], stepMs: number): SeriesPoint {
   const [first] = group;
   if (first === undefined) throw new Error("Cannot merge an empty group of chart points.");
   const total = (pick: (point: SeriesPoint) => number) => group.reduce((sum, point) => sum + pick(point), 0);
-  const highest = (pick: (point: SeriesPoint) => number | null) =>
-    reduceKnown(group.map(pick), (values) => Math.max(...values));
+  const highest = (pick: (point: SeriesPoint) => number | null): number | null => {
+    const known = group.flatMap((point) => pick(point) ?? []);
+    return known.length === 0 ? null : Math.max(...known);
+  };
   return {
     atMs: Math.floor(first.atMs / stepMs) * stepMs,
     round: first.round,
     offered: total(({ offered }) => offered),
     achieved: total(({ achieved }) => achieved),
     duplicates: total(({ duplicates }) => duplicates),
-    acquireP50Ms: reduceKnown(
-      group.map(({ acquireP50Ms }) => acquireP50Ms),
-      median,
-    ),
+    acquireP50Ms: mergeMedians(group),
     acquireP90Ms: highest(({ acquireP90Ms }) => acquireP90Ms),
     acquireP99Ms: highest(({ acquireP99Ms }) => acquireP99Ms),
     acquireMaxMs: highest(({ acquireMaxMs }) => acquireMaxMs),
   };
 }
 
-function reduceKnown(values: readonly (number | null)[], reduce: (known: number[]) => number): number | null {
-  const known = values.filter((value) => value !== null);
-  return known.length === 0 ? null : reduce(known);
-}
-
-function median(values: number[]): number {
-  const sorted = values.toSorted((a, b) => a - b);
-  return sorted[Math.floor((sorted.length - 1) / 2)] ?? 0;
+/** Null if a result has no samples, because the median of several steps does not follow from their medians. */
+function mergeMedians(group: readonly SeriesPoint[]): number | null {
+  const withCalls = group.filter(({ acquireP50Ms }) => acquireP50Ms !== null);
+  if (withCalls.length === 1) return withCalls[0]!.acquireP50Ms;
+  return medianOfSamples(withCalls.flatMap(({ acquireSample }) => acquireSample ?? []));
 }
 
 /** Rounds a factor up to the next of 1, 2, 5, 10, 20, 50 and so on. */

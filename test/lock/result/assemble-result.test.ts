@@ -167,6 +167,7 @@ describe("a lock result's metrics", () => {
     expect([total(({ offered }) => offered), total(({ achieved }) => achieved)]).toEqual([10, 10]);
     expect(control?.series.reduce((sum, { duplicates }) => sum + duplicates, 0)).toBe(6);
     expect(first[1]).toMatchObject({ offered: 1, achieved: 0, acquireP50Ms: 1 });
+    expect(first[1]?.acquireSample).toEqual({ count: 1, valuesMs: [1] });
     expect(first[2]).toMatchObject({ offered: 0, acquireP50Ms: null });
   });
 

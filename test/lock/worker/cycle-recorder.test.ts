@@ -71,6 +71,7 @@ test("tallies give the same figures as a journal of every cycle, from a fraction
     [1_000, 2],
     [2_000, 2],
   ]);
+  expect(own.series[0]!.acquireSample).toMatchObject({ count: 200, valuesMs: { length: 20 } });
   expect(tallied.length).toBeLessThan(journaled.length / 10);
   const judge = (events: HistoryEvent[]) => judgeLock({ plan, armRounds: [{ arm, round: 1, events }] });
   expect(judge(tallied)).toEqual({ ...judge(journaled), findings: [], doubts: [] });
