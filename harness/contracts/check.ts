@@ -11,6 +11,8 @@ export type Evidence = HistoryEvent & {
    * of the run.
    */
   holdEndsAtNs?: number;
+  /** For a grant: when a failover lost the lock's key. ns since the start of the run. */
+  keyLostAtNs?: number;
 };
 
 /** Something that a check found, with the events of the history that prove it. */

@@ -51,6 +51,7 @@ export const findingSchema = z.object({
       note: z.string().optional(),
       promiseEndsAtNs: z.int().optional(),
       holdEndsAtNs: z.int().optional(),
+      keyLostAtNs: z.int().optional(),
     }),
   ),
 });

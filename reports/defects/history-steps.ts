@@ -129,5 +129,14 @@ export function describeHistorySteps(all: readonly Evidence[], shorten: (text: s
       isContext: note === "" && (command ? detail?.reply === "nil" : op === "acquire" && phase === "invoke"),
     };
   });
-  return foldRepeatedSteps(steps);
+  return foldRepeatedSteps(withLostKey(steps, evidence));
+}
+
+/** Adds the moment at which a failover lost the lock, which is no event of the history. */
+function withLostKey(steps: DefectStep[], evidence: readonly Evidence[]): DefectStep[] {
+  const lostAtNs = evidence.find(({ keyLostAtNs }) => keyLostAtNs !== undefined)?.keyLostAtNs;
+  if (lostAtNs === undefined) return steps;
+  const atMs = (lostAtNs - evidence[0]!.atNs) / 1e6;
+  const loss: DefectStep = { atMs, actor: "", text: "the server fails, and the lock is lost", isFault: true };
+  return steps.toSpliced(steps.findLastIndex((step) => Number(step.atMs) <= atMs) + 1, 0, loss);
 }

@@ -140,8 +140,11 @@ function describeLongUse(cause: FailureCause, { findings, replay }: LockResult |
   return { ...describeCause(cause), diagram: undefined, sources, place: sources?.[0]?.place, replay };
 }
 
-function describeFrequency({ arm, told: { check, count } }: FailureCause, { arms }: LockResult): string {
-  const jobs = arms.find(({ name }) => name === arm)?.jobs;
+function describeFrequency({ arm, told }: FailureCause, { arms }: LockResult): string {
+  const { check, count } = told;
+  const { jobs, failover } = arms.find(({ name }) => name === arm) ?? {};
+  if (findingTag(told) === "exclusion: lost in a failover" && failover?.lostLocks === count)
+    return ` (${formatNumber(count)} of ${plural(failover.heldLocks, "lock")})`;
   // The job total excludes the trials, so it applies only if all duplicates came from the rounds.
   if (check === "duplicates" && jobs?.duplicated === count)
     return ` (${formatNumber(count)} of ${plural(jobs.offered, "job")})`;

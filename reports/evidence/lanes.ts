@@ -12,6 +12,8 @@ export interface TimelineLockHold extends TimelineSpan {
   key: string | undefined;
   /** The lock's expiry time according to its library, in ms. Undefined if the library reported none. */
   claimEndsMs: number | undefined;
+  /** When a failover lost the lock's key, in ms. */
+  lostAtMs?: number | undefined;
   /**
    * True if it is unknown when the worker stopped holding the lock. `toMs` is then the latest possible time, or the end
    * of the excerpt.
@@ -99,10 +101,12 @@ function addToLane(lane: WorkerTimelineLane, event: Evidence, atMs: number, numb
   const granted =
     event.op === "acquire" && event.phase === "ok" && event.outcome !== "refused" && event.outcome !== "failed";
   if (granted) {
-    const { atNs, holdEndsAtNs = Number.POSITIVE_INFINITY } = event;
+    const { atNs, keyLostAtNs, holdEndsAtNs = Number.POSITIVE_INFINITY } = event;
     const toMs = atMs + (holdEndsAtNs - atNs) / 1e6;
     const open = !Number.isFinite(toMs);
-    lane.holds.push({ fromMs: atMs, toMs, key: event.key, claimEndsMs: claimEnd(event, atMs), open });
+    // A grant can reach its worker after the server that made it has ended.
+    const lostAtMs = keyLostAtNs === undefined ? undefined : atMs + Math.max(0, keyLostAtNs - atNs) / 1e6;
+    lane.holds.push({ fromMs: atMs, toMs, key: event.key, claimEndsMs: claimEnd(event, atMs), lostAtMs, open });
   } else if (current !== undefined && event.op === "extend" && event.phase === "ok") {
     current.claimEndsMs = claimEnd(event, atMs) ?? current.claimEndsMs;
   } else if (current?.open && isOver(event)) {

@@ -3,6 +3,7 @@
 
 import { resolve } from "node:path";
 import { expect, test } from "vitest";
+import { reported } from "../fixtures/results/context.ts";
 import { armOf, ROUNDS_ONLY, runLock } from "../support/run-harness.ts";
 
 const failover = (...args) => runLock(["--faults", "failover", ROUNDS_ONLY, "--seed", "1", ...args]);
@@ -15,6 +16,10 @@ test("a failover that loses held locks fails the run, even if no other worker ta
   expect([result.status, jobs.duplicated, cost.downtime.count]).toEqual(["failed", 0, 3]);
   expect(cost.lostLocks).toBeGreaterThan(0);
   expect(cost.heldLocks).toBeGreaterThan(cost.lostLocks);
+  const page = reported("html", result);
+  expect(page).toContain(`(${cost.lostLocks} of ${cost.heldLocks} locks)`);
+  expect(page).toContain("the server fails, and the lock is lost");
+  expect(page).toMatch(/<rect class="hold-past" x="[\d.]+%"/);
 });
 
 test("Redlock loses no lock with a minority of its servers", async () => {

@@ -76,7 +76,7 @@ export interface ClassifiedAnomaly extends Anomaly {
 export type AnnotatedEvent = readonly [
   event: HistoryEvent | undefined,
   note: string,
-  ends?: Pick<Evidence, "promiseEndsAtNs" | "holdEndsAtNs">,
+  ends?: Pick<Evidence, "promiseEndsAtNs" | "holdEndsAtNs" | "keyLostAtNs">,
 ];
 
 export function workerName(event: { worker: number; incarnation?: number }): string {

@@ -3,7 +3,6 @@ import type { FaultParameters, PlannedFault } from "../../contracts/fault.ts";
 import type { FaultDetail } from "../../contracts/history.ts";
 import type { LockPlan } from "../../contracts/lock-plan.ts";
 import { memoizePerObject } from "../../core/collections.ts";
-import { formatCountWithNoun } from "../../core/words.ts";
 import { type FaultWindow, faultWindows } from "../../history/fault-windows.ts";
 import { type Anomaly, workerName } from "./checker.ts";
 import type { LockHold } from "./holds.ts";
@@ -94,7 +93,7 @@ function wasToldOfLoss(hold: LockHold, round: LockRound): boolean {
 
 /** A job that ran on without its lock is a violation, whether or not another worker happened to take the lock. */
 export function findLocksLostInFailovers(round: LockRound): Anomaly[] {
-  return listFailovers(round).flatMap(({ window, serverEndedNs, held, lost }) =>
+  return listFailovers(round).flatMap(({ window, serverEndedNs, lost }) =>
     lost.map((hold): Anomaly => {
       const who = workerName(hold.execution);
       return {
@@ -103,11 +102,10 @@ export function findLocksLostInFailovers(round: LockRound): Anomaly[] {
         atNs: serverEndedNs,
         executions: [hold.execution],
         limit: "lost writes",
-        message: () =>
-          `The failover lost ${lost.length} of ${formatCountWithNoun(held.length, "held lock")}, such as ${hold.key} of ${who}.`,
+        message: () => `The failover lost ${hold.key} while ${who} held it.`,
         notes: () => [
           [window.injected, "failover"],
-          [hold.acquire.end, "is not replicated"],
+          [hold.acquire.end, "is not replicated", { keyLostAtNs: Math.round(serverEndedNs) }],
           [hold.endEvent, "the job ends without its lock"],
         ],
       };

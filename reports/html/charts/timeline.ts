@@ -127,14 +127,21 @@ function drawLane(lane: WorkerTimelineLane, index: number, place: TimeScale, y: 
   return html`<g class="${colour}"><line class="lane" x1="0%" x2="100%" y1="${y}" y2="${y}"/>${lane.holds.map((hold) => drawHold(hold, place, y))}${marks}</g>`;
 }
 
-function drawHold({ fromMs, toMs, claimEndsMs, open }: TimelineLockHold, place: TimeScale, y: number): Markup {
-  const inLease = Math.min(toMs, claimEndsMs ?? toMs);
-  const lease = claimEndsMs === undefined ? "holds the lock" : `lease ${formatDuration(claimEndsMs - fromMs)}`;
+function drawHold(hold: TimelineLockHold, place: TimeScale, y: number): Markup {
+  const { fromMs, toMs, claimEndsMs, lostAtMs } = hold;
+  const open = hold.open && lostAtMs === undefined;
+  const inLease = Math.min(toMs, claimEndsMs ?? toMs, lostAtMs ?? toMs);
+  const isLost = inLease === lostAtMs;
+  const lease =
+    claimEndsMs === undefined || isLost ? "holds the lock" : `lease ${formatDuration(claimEndsMs - fromMs)}`;
   const leased = html`<rect class="hold${open && " open"}" x="${place.at(fromMs)}" y="${y - 8}" width="${place.length(fromMs, inLease)}" height="16"/>`;
   if (open) return leased;
   const named = html`${leased}${within(lease, fromMs, inLease, place, y, "on-hold")}`;
   if (inLease >= toMs) return named;
-  return html`${named}<rect class="hold-past" x="${place.at(inLease)}" y="${y - 7.5}" width="${place.length(inLease, toMs)}" height="15"/>${within("still working, no lock", inLease, toMs, place, y, "on-past halo")}`;
+  const loss =
+    isLost &&
+    html`<text class="label strong halo" x="${place.at(inLease)}" y="${y + 20}" text-anchor="${place.share(inLease) < 50 ? "start" : "end"}">${place.share(inLease) < 50 ? "↑ lock lost" : "lock lost ↑"}</text>`;
+  return html`${named}<rect class="hold-past" x="${place.at(inLease)}" y="${y - 7.5}" width="${place.length(inLease, toMs)}" height="15"/>${within("still working, no lock", inLease, toMs, place, y, "on-past halo")}${loss}`;
 }
 
 /** The label inside a bar, if it fits even on a phone. */
@@ -227,7 +234,7 @@ export function timelineLegend({ text: drawings }: Markup): Markup {
   const event = (shape: string) => html`<use href="#shape-${shape}" x="13" y="6"/>`;
   return html`<ul class="legend">
 ${entry(html`<rect class="hold" width="26" height="12"/>`, "holds the lock")}
-${entry(html`<rect class="hold-past" x="1" y="1" width="24" height="10"/>`, "still working after its lease has expired")}
+${entry(html`<rect class="hold-past" x="1" y="1" width="24" height="10"/>`, "still working after its lock has expired or is lost")}
 ${entry(html`<rect class="hold open" width="26" height="12"/>`, "holds the lock (end time not recorded)")}
 ${entry(event("grant"), "gets the lock")}
 ${entry(event("effect"), "writes")}
