@@ -101,6 +101,8 @@ export type TableCell =
       small?: string | undefined;
       /** The anchor to which this table cell links in the HTML report. */
       href?: string | undefined;
+      /** True if text between backticks is code. Other cells may hold user data, whose backticks must stay. */
+      isProse?: boolean;
     };
 
 export type TextTone = "plain" | "strong" | "good" | "bad" | "quiet";

@@ -40,3 +40,7 @@ export const looksLikeError = (line: string): boolean => /(Error|Exception)\b|fa
 /** Normalizes a key or path: segments that look like ids (with a digit, or over 20 characters) become `*`. */
 export const replaceIdsWithWildcards = (text: string): string =>
   text.replace(/[^:/.]*\d[^:/.]*|[^:/.]{21,}/g, "*").slice(0, 80);
+
+/** Quotes for POSIX shells, and only where it is needed. */
+export const shellLiteral = (text: string): string =>
+  /^[\w@%+=:,./-]+$/.test(text) ? text : `'${text.replaceAll("'", `'\\''`)}'`;

@@ -198,6 +198,8 @@ const trendFigureSchema = z.object({
   metric: z.string(),
   /** The value in each run, corrected for the speed of the newest run's machine. null: not measured. */
   values: z.array(z.number().nullable()),
+  /** The value in each run as it was measured. Absent if no value was corrected for a machine. */
+  measured: z.array(z.number().nullable()).optional(),
   /** For a figure that got worse: the index of the run in which that began. */
   beganAt: z.int().optional(),
   /** True if it got worse over several runs, and not in one step. */

@@ -96,7 +96,7 @@ function roundsNeeded(gated: number, { paired, simulated }: CompareOptions): num
   if (simulated) return 1;
   if (paired) return roundsForComparison(gated);
   let rounds = 1;
-  while (gated * smallestRankSumP(rounds, rounds) > level) rounds++;
+  while (gated * smallestRankSumP(rounds, rounds) > SIGNIFICANCE_LEVEL) rounds++;
   return rounds;
 }
 
@@ -123,7 +123,9 @@ function measure(pair: BaseAndHeadMetric, options: CompareOptions): MeasuredPair
     base,
     head,
     threshold,
-    shift: paired ? shiftOfPairs(differences, simulated) : estimateShiftBetweenSamples(logBase, logHead, level),
+    shift: paired
+      ? shiftOfPairs(differences, simulated)
+      : estimateShiftBetweenSamples(logBase, logHead, SIGNIFICANCE_LEVEL),
     range: paired
       ? [Math.min(...differences), Math.max(...differences)]
       : [Math.min(...logHead) - Math.max(...logBase), Math.max(...logHead) - Math.min(...logBase)],
@@ -159,7 +161,7 @@ const LEAST_FOR_INTERVAL = 6;
  * the interval. A t-interval would be wrong: one extreme round can widen it enough to hide that every round is worse.
  */
 function shiftOfPairs(differences: readonly number[], simulated: boolean): ShiftEstimate {
-  const ranked = hodgesLehmann(differences, level);
+  const ranked = hodgesLehmann(differences, SIGNIFICANCE_LEVEL);
   if (!simulated || Number.isFinite(ranked.lo) || differences.length < 2) return ranked;
   return { estimate: medianOf(differences), lo: Math.min(...differences), hi: Math.max(...differences) };
 }
@@ -229,7 +231,7 @@ function judgeByMethod(one: MeasuredPair, pAdjusted: number, testedMetrics: numb
   if (one.by === undefined) return { verdict: "inconclusive", note: whyNotJudged(one.pair) };
   if (options.simulated) return judgeWithoutNoise(one);
   if (one.by === "count") return judgeByEnds(one, one.range);
-  if (one.smallestP * testedMetrics <= level) return judgeByTest(one, pAdjusted, options);
+  if (one.smallestP * testedMetrics <= SIGNIFICANCE_LEVEL) return judgeByTest(one, pAdjusted, options);
   return { verdict: "inconclusive", note: "not enough rounds" };
 }
 
@@ -262,7 +264,7 @@ function judgeWithoutNoise(one: MeasuredPair): Judged {
 function judgeByTest(one: MeasuredPair, pAdjusted: number, options: CompareOptions): Judged {
   const { estimate, lo, hi } = one.shift;
   const { verdict } = judgeByEnds(one, [estimate, estimate]);
-  if (pAdjusted < level && (verdict === "regressed" || verdict === "improved")) {
+  if (pAdjusted < SIGNIFICANCE_LEVEL && (verdict === "regressed" || verdict === "improved")) {
     if (canFailOnSlowdown(options)) return { verdict, note: null };
     return { verdict: "inconclusive", note: `looks ${verdict}, but the two runs were measured at different times` };
   }
@@ -372,7 +374,7 @@ export const thresholdNames: readonly string[] = [
 ];
 
 /** The significance level, applied jointly to all metrics that can fail a comparison. */
-const level = 0.05;
+export const SIGNIFICANCE_LEVEL = 0.05;
 
 /** The threshold of a metric. The user's thresholds come first, and `acquire.p99` comes before `p99`. */
 export function regressionThresholdOf(metric: string, own: RegressionThresholds = {}): number {

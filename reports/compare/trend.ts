@@ -114,7 +114,11 @@ function traceFigure(figure: ComparedMetric, comparisons: readonly CompareResult
   const rows = comparisons.map(({ metrics }) => metrics.find((row) => keyOf(row) === keyOf(figure)));
   const values = [...rows.map((row) => (row ? correctedBaseOf(row) : null)), figure.head];
   const isWorse = figure.verdict === "regressed";
-  return [{ name: figure.name, metric: figure.metric, values, ...(isWorse && findBeginning(values, figure)) }];
+  const isCorrected = rows.some((row) => row?.expected !== undefined && row.expected !== row.base);
+  const measured = isCorrected ? [...rows.map((row) => row?.base ?? null), figure.head] : undefined;
+  return [
+    { name: figure.name, metric: figure.metric, values, measured, ...(isWorse && findBeginning(values, figure)) },
+  ];
 }
 
 /** A count is scaled to the newest run's number of jobs or calls. */

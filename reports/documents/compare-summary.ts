@@ -73,10 +73,12 @@ function layOutRows(
     .slice(0, MAX_ROWS / 2);
   const deciding = [...changed, ...same];
   const unlisted = isBrief ? [] : all.filter((row) => row.word === "same" && !same.includes(row));
+  // A family of figures is not the same if one of them is unclear, even if that one has no row here.
+  const notSame = all.filter(({ word }) => word && word !== "same");
   const ofDeciding: ReportTable = {
     head: ["", ...valueHeadings(result), "Verdict", deciding.some(({ change }) => change) ? "Change" : ""],
     align: ["text", "right", "right", "left", "left"],
-    rows: deciding.map((row) => [row.name, ...valueCells(row), wordCell(row), row.change]),
+    rows: deciding.map((row) => [row.name, ...valueCells(row), wordCell(row), changeCell(row)]),
   };
   const ofInformative: ReportTable = {
     head: ["Noisy, so only for information", ...valueHeadings(result)],
@@ -85,7 +87,7 @@ function layOutRows(
   };
   const asBlocks = (table: ReportTable): ReportBlock[] => (table.rows.length > 0 ? [{ table }] : []);
   return {
-    decisive: [...asBlocks(ofDeciding), ...describeSame(unlisted, changed)],
+    decisive: [...asBlocks(ofDeciding), ...describeSame(unlisted, notSame)],
     informative: asBlocks(ofInformative),
     legend: explainRows([...deciding, ...informative], result),
   };
@@ -93,10 +95,10 @@ function layOutRows(
 
 export const valueHeadings = ({ trend }: CompareResult): string[] => (trend ? ["Earlier", "Newest"] : ["Base", "Head"]);
 
-export const valueCells = ({ base, head, isCorrected }: ComparisonRow): string[] => [
-  isCorrected ? `*${base}` : base,
-  head,
-];
+export const valueCells = ({ base, head }: ComparisonRow): string[] => [base, head];
+
+const changeCell = ({ change, correctedBase }: ComparisonRow): string =>
+  correctedBase ? change.replace(/(?= \(allowed)|$/, "*") : change;
 
 const WORD_TONES: Readonly<Record<RowWord, TextTone>> = {
   worse: "bad",
@@ -155,8 +157,8 @@ function explainRows(rows: readonly ComparisonRow[], { trend }: CompareResult): 
       "Earlier: one of the best earlier runs if a row is worse, and otherwise a typical one.",
     rows.some(({ metric }) => metric && isBestCase(metric)) &&
       "Best-case cost: the time of one acquire and release, without the machine's noise.",
-    rows.some(({ isCorrected }) => isCorrected) &&
-      `* Corrected for the machine's speed during the ${trend ? "newest" : "head's"} run.`,
+    rows.some(({ correctedBase }) => correctedBase) &&
+      "* The change that the machine's speed cannot explain. Both values are as measured.",
   ].filter((line) => line !== false);
 }
 

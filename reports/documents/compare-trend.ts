@@ -11,7 +11,7 @@ import { formatRunCommit, formatRunTime } from "../summary/compare-trend.ts";
 /** The most figures that get a column in the table of runs. */
 const MAX_COLUMNS = 3;
 
-export function trendSection(trend: Trend, rows: readonly FigureRow[]): ReportSection {
+export function trendSection(trend: Trend, rows: readonly FigureRow[], isVirtual: boolean): ReportSection {
   const figures = rows.flatMap(({ name, word, metric }): TrendLine[] => {
     const figure = trend.figures.find((one) => one.name === metric.name);
     // A figure that was too noisy to decide this time is still worth following, unless it only informs.
@@ -35,7 +35,7 @@ export function trendSection(trend: Trend, rows: readonly FigureRow[]): ReportSe
   return {
     id: "trend",
     title: "Over the runs",
-    lead: "Each timing is corrected for the speed of the newest run's machine.",
+    ...(!isVirtual && { lead: "Each timing is corrected for the speed of the newest run's machine." }),
     blocks: [
       draw(varying),
       ...(constant.length > 0

@@ -1,8 +1,16 @@
-import type { ComparedRunSummary, CompareResult } from "../../harness/results/compare-schema.ts";
+import type { ComparedRunSummary, CompareResult, FigureEvidence } from "../../harness/results/compare-schema.ts";
+import { SIGNIFICANCE_LEVEL } from "../compare/judge.ts";
 import { EVIDENCE_TEXTS } from "../compare/rules.ts";
 import { describeFindings } from "../defects/history.ts";
 import { listComparedDefects } from "../defects/list.ts";
-import type { ReportBlock, ReportDocument, ReportSection, ReportTable, TableCell } from "../document.ts";
+import {
+  type ReportBlock,
+  type ReportDocument,
+  type ReportSection,
+  type ReportTable,
+  repeatColumn,
+  type TableCell,
+} from "../document.ts";
 import { escapeAndTruncate, formatChangeRange, formatInstant, formatPercent, plural } from "../format.ts";
 import { changeChart } from "../html/charts/changes.ts";
 import { percentileSpectrum } from "../html/charts/percentiles.ts";
@@ -44,7 +52,7 @@ export function buildCompareReport(result: CompareResult): ReportDocument {
         blocks: calibration.length === 0 ? [] : noise(result),
       },
       { id: "failures", title: "Failures", blocks: [{ defects }, ...findingsOf(base), ...findingsOf(head)] },
-      ...(trend ? [trendSection(trend, figures)] : []),
+      ...(trend ? [trendSection(trend, figures, isVirtual(result))] : []),
       { id: "metrics", title: "Figures", notInTerminal: true, blocks: figureBlocks(figures, result) },
       ...bothSweeps(result),
       {
@@ -107,13 +115,13 @@ function findingsOf({ label, findings }: ComparedRunSummary): ReportBlock[] {
 
 /** The chart of the changes, and every figure with the rule that judges it. */
 function figureBlocks(rows: readonly FigureRow[], result: CompareResult): ReportBlock[] {
-  const judged = rows.filter(({ metric }) => metric.gated || metric.looksWorse);
+  const judged = rows.filter(({ word }) => word);
   const others = rows.filter((row) => !judged.includes(row));
   const evidence = [...new Set(judged.flatMap(({ metric }) => metric.evidence ?? []))];
   const ofOthers: ReportTable = {
     head: ["", ...valueHeadings(result), "Why"],
     align: ["text", "right", "right", "text"],
-    rows: others.map((row) => [row.name, ...valueCells(row), escapeAndTruncate(row.metric.note ?? "", 120)]),
+    rows: others.map((row) => [row.name, ...valueCells(row), explainNoVerdict(row)]),
   };
   return [
     { picture: () => changeChart(judged) },
@@ -123,17 +131,34 @@ function figureBlocks(rows: readonly FigureRow[], result: CompareResult): Report
             details: `What decides each figure (${judged.length})`,
             blocks: [
               { table: ruleTable(judged, result) },
-              { list: evidence.map((one) => `${one}: ${EVIDENCE_TEXTS[one]}`) },
+              { list: evidence.map((one) => `${one}: ${explainEvidence(one, result)}`) },
             ],
           },
         ]
       : []),
-    ...(others.length > 0 ? [{ details: `Not tested (${others.length})`, blocks: [{ table: ofOthers }] }] : []),
+    ...(others.length > 0 ? [{ details: `Without a verdict (${others.length})`, blocks: [{ table: ofOthers }] }] : []),
   ];
 }
 
+const isVirtual = ({ base, head }: CompareResult): boolean => Boolean(base.simulated && head.simulated);
+
+const explainEvidence = (evidence: FigureEvidence, result: CompareResult): string =>
+  evidence === "round by round" && isVirtual(result)
+    ? "Virtual time has no noise, so the typical round decides."
+    : EVIDENCE_TEXTS[evidence];
+
+const explainNoVerdict = ({ metric: { note, gated } }: FigureRow): string =>
+  escapeAndTruncate(note ?? (gated ? "no clear change; the best-case cost decides" : ""), 120);
+
 function ruleTable(rows: readonly FigureRow[], result: CompareResult): ReportTable {
-  const hasTests = rows.some(({ metric }) => metric.pAdjusted !== null && metric.evidence === "round by round");
+  // No test decides in virtual time, or far beyond a threshold. There, a p-value would seem to contradict the verdict.
+  const isTested = ({ metric }: FigureRow): boolean =>
+    !isVirtual(result) &&
+    metric.pAdjusted !== null &&
+    metric.evidence === "round by round" &&
+    (metric.verdict !== "regressed" || metric.pAdjusted < SIGNIFICANCE_LEVEL);
+  const hasTests = rows.some(isTested);
+  const hasCorrections = rows.some(({ correctedBase }) => correctedBase);
   const describeInterval = ({ lo, hi }: FigureRow["metric"]): string =>
     lo === null || hi === null || lo === hi ? "" : formatChangeRange(lo, hi);
   return {
@@ -141,20 +166,22 @@ function ruleTable(rows: readonly FigureRow[], result: CompareResult): ReportTab
       "",
       "Verdict",
       ...valueHeadings(result),
+      ...(hasCorrections ? [`${valueHeadings(result)[0]}, corrected`] : []),
       "Threshold",
       "Evidence",
       "Plausible change",
       ...(hasTests ? ["p"] : []),
     ],
-    align: ["text", "left", "right", "right", "left", "left", "right", "right"],
+    align: ["text", "left", ...repeatColumn("right", hasCorrections ? 3 : 2), "left", "left", "right", "right"],
     rows: rows.map((row) => [
       row.name,
       wordCell(row),
       ...valueCells(row),
+      ...(hasCorrections ? [row.correctedBase ?? ""] : []),
       describeThreshold(row.metric),
       row.metric.evidence ?? "",
       describeInterval(row.metric),
-      ...(hasTests ? [formatPValue(row.metric)] : []),
+      ...(hasTests ? [isTested(row) ? formatPValue(row.metric) : ""] : []),
     ]),
   };
 }
@@ -180,7 +207,7 @@ function sides(result: CompareResult): ReportBlock[] {
       text: status,
       tone: status === "passed" ? "good" : status === "failed" ? "bad" : "plain",
     })),
-    row("Why", ({ statusReason }) => escapeAndTruncate(statusReason, 400)),
+    row("Why", ({ statusReason }) => ({ text: escapeAndTruncate(statusReason, 400), isProse: true })),
     row(
       "Run",
       ({ id, startedAt }) => `${escapeAndTruncate(id, 60)}, ${formatInstant(escapeAndTruncate(startedAt, 60))}`,

@@ -4,9 +4,9 @@
 import type { LockResult, ParameterSweep, SweepPoint } from "../../harness/results/lock-schema.ts";
 import { countPreventableDuplicates, TTL_MARGIN } from "../../harness/results/ttl.ts";
 import { cellText, type ReportDocument, type ReportTable, repeatColumn, type TableCell } from "../document.ts";
-import { formatDuration, formatNumber, MISSING_VALUE_DASH, plural } from "../format.ts";
+import { formatDuration, formatNumber, joinWithAnd, MISSING_VALUE_DASH, plural } from "../format.ts";
 import { describeDuplicates, explainBacklog, lockColumnHeading } from "../summary/lock-figures.ts";
-import { formatSweptValue, listSweepSeries, nameSweptOption } from "../summary/sweep.ts";
+import { formatSweepStep, formatSweptValue, listSweepSeries, nameSweptOption } from "../summary/sweep.ts";
 
 export function summariseSweepUnderFaults(
   result: LockResult,
@@ -16,6 +16,7 @@ export function summariseSweepUnderFaults(
   const locks = result.arms.filter(({ role }) => role === "lock");
   const notes = [
     ...(result.status === "passed" ? explainChoice(sweep) : []),
+    ...nameCheckedTtls(sweep),
     ...explainBacklog({ ...result, arms: locks }),
   ];
   return {
@@ -71,6 +72,17 @@ function tableOf(sweep: ParameterSweep): ReportTable {
     align: ["left", ...repeatColumn("right", columns.length)],
     rows,
   };
+}
+
+/** A search for a TTL expects its shorter candidates to fail, so the verdict does not cover them. */
+function nameCheckedTtls({ ttls = [], points }: ParameterSweep): string[] {
+  const checked = ttls.flatMap(({ arm, ttlMs }) => {
+    const point = points.findLast(({ name, value }) => name === arm && value === (ttlMs ?? value));
+    if (!point) return [];
+    return `${formatSweepStep("ttl", point.value)}${ttls.length > 1 ? ` with ${lockColumnHeading(point)}` : ""}`;
+  });
+  if (checked.length === 0) return [];
+  return [`The checks cover only ${joinWithAnd(checked)}. Duplicates with other TTLs do not fail the run.`];
 }
 
 function explainChoice({ ttls, points }: ParameterSweep): string[] {

@@ -1,4 +1,6 @@
 import { hasGrowingBacklog } from "../../harness/results/backlog.ts";
+import { listAggregates } from "../../harness/results/figures/figure.ts";
+import { allLockFigures } from "../../harness/results/figures/lock.ts";
 import { isClosedLoop } from "../../harness/results/figures/lock-figure.ts";
 import {
   isSweptUnderFaults,
@@ -22,7 +24,7 @@ import { renderTabGroup } from "../html/components.ts";
 import type { SeriesName } from "../html/style.ts";
 import { listChartLimits } from "../summary/assertions.ts";
 import { findBottleneck } from "../summary/bottleneck.ts";
-import { chooseColumns, formatColumn, splitLabel } from "../summary/figure-columns.ts";
+import { chooseColumns, formatColumn, readColumn, splitLabel } from "../summary/figure-columns.ts";
 import { lockColumnHeading } from "../summary/lock-figures.ts";
 import {
   describeSweep,
@@ -74,13 +76,16 @@ export function buildSweepReport(result: LockResult, sweep: ParameterSweep): Rep
       {
         id: "steps",
         title: "Step by step",
-        blocks: listSweepSeries(sweep).map((points): ReportBlock => ({ table: stepTable(sweep, points) })),
+        blocks: listSweepSeries(sweep).flatMap((points): ReportBlock[] => [
+          { table: stepTable(sweep, points) },
+          ...explainUnclearSteps(sweep, points),
+        ]),
       },
     ],
   };
 }
 
-/** Plots each metric against the swept option. */
+/** Plots each metric against the swept option. Those with a limit come first. */
 export function sweepChartSection(
   of: ParameterSweep["of"],
   arms: readonly Omit<SweepLine, "series">[],
@@ -91,10 +96,16 @@ export function sweepChartSection(
     ...arm,
     series: arm.points[0]?.role === "lock" ? (`s${(locks++ % 6) + 1}` as SeriesName) : "s-control",
   }));
-  const figures = chooseColumns(
-    lines.flatMap(({ points }) => points),
-    isSweptUnderFaults(of),
+  const points = lines.flatMap((line) => line.points);
+  const limited = allLockFigures
+    .flatMap(listAggregates)
+    .filter(
+      (column) => limitsOf(column.name).length > 0 && points.some((point) => readColumn(column, point) !== undefined),
+    );
+  const others = chooseColumns(points, isSweptUnderFaults(of)).filter(
+    ({ name }) => !limited.some((column) => column.name === name),
   );
+  const figures = [...limited, ...others];
   const charts = () =>
     figures.map((shown, index) => ({
       title: shown.label,
@@ -109,21 +120,31 @@ export function sweepChartSection(
 
 function stepTable({ of }: ParameterSweep, points: readonly SweepPoint[]): ReportTable {
   const figures = chooseColumns(points, isSweptUnderFaults(of));
-  const hasJobs = points.some(({ jobs }) => jobs.offered > 0);
+  // Under faults, a step with many duplicates also sustains its rate, so that word would read as a pass.
+  const usual = isSweptUnderFaults(of) ? "" : "sustained";
   const backlog = (point: SweepPoint): TableCell => {
     const missed = findMissedLimit(point);
     if (missed) return { text: missed.state === "violated" ? "over a limit" : "unclear", tone: "strong" };
-    return hasGrowingBacklog(point) ? { text: "not sustained", tone: "strong" } : "sustained";
+    return hasGrowingBacklog(point) ? { text: "not sustained", tone: "strong" } : usual;
   };
+  const hasStates = points.some((point) => point.jobs.offered > 0 && backlog(point) !== "");
   return {
-    head: [lockColumnHeading(points[0]!), ...(hasJobs ? [""] : []), ...figures.map(splitLabel)],
+    head: [lockColumnHeading(points[0]!), ...(hasStates ? [""] : []), ...figures.map(splitLabel)],
     align: ["left", ...repeatColumn("right", figures.length + 1)],
     rows: points.map((point) => [
       `${formatSweptValue(of, point.value)}${point.confirmedMs ? ` for ${formatDuration(point.confirmedMs)}` : ""}`,
-      ...(hasJobs ? [backlog(point)] : []),
+      ...(hasStates ? [backlog(point)] : []),
       ...figures.map((figure) => formatColumn(figure, point)),
     ]),
   };
+}
+
+function explainUnclearSteps({ of }: ParameterSweep, points: readonly SweepPoint[]): string[] {
+  return points.flatMap((point) => {
+    const missed = findMissedLimit(point);
+    if (missed?.state !== "not tested") return [];
+    return `The step with ${formatSweepStep(of, point.value)} is unclear: ${escapeAndTruncate(missed.message, 400)}`;
+  });
 }
 
 function kneeTable(sweep: ParameterSweep): ReportTable | undefined {

@@ -1,3 +1,4 @@
+import { shellLiteral } from "../../harness/core/words.ts";
 import { capitalizeFirstWord } from "../../harness/results/causes.ts";
 import type { Status } from "../../harness/results/common-schema.ts";
 import type { Result } from "../../harness/results/result-schema.ts";
@@ -120,7 +121,7 @@ type Run = Pick<Result, "argv" | "tool" | "environment" | "config">;
 /** The machine and the configuration of the run, at the end of every report. */
 export function renderRunMetadata({ argv, tool, environment, config }: Run): Markup {
   const { redis } = environment;
-  const typed = `harness ${argv.join(" ")}`;
+  const typed = `harness ${argv.map(shellLiteral).join(" ")}`;
   return html`<p class="small quiet">As it was typed: <code>${typed}</code></p>
 ${renderDefinitionList([
   [

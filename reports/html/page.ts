@@ -115,7 +115,7 @@ function renderSection({ id, title, lead, blocks }: ReportSection, withLegend: b
  * @param title the label for screen readers
  */
 function renderBlock(block: ReportBlock, id: string, title: string): Markup {
-  if (typeof block === "string") return html`<p>${withNoBreakSpaces(block)}</p>`;
+  if (typeof block === "string") return html`<p>${renderInlineCode(withNoBreakSpaces(block))}</p>`;
   if ("list" in block) return renderSentenceList(block.list);
   if ("table" in block) return renderTable(title, block.table);
   if ("code" in block) return copyableCommand(block.code);
@@ -145,7 +145,8 @@ function renderTable(title: string, { head, align, rows }: ReportTable, isStacke
     const small = typeof first === "object" && first.small !== undefined && html`<small>${first.small}</small>`;
     return html`<tr><th scope="row">${renderCell(first)}${small}</th>${cells.map((cell, index) => html`<td${classOf(index + 1)}${headOf(index + 1)}>${renderCell(cell)}</td>`)}</tr>`;
   });
-  const caption = isStacked && cellText(head[0]) !== "" && html`<caption>${cellText(head[0])}</caption>`;
+  // A phone may hide the row of headings, whose first cell names the table.
+  const caption = cellText(head[0]) !== "" && html`<caption>${cellText(head[0])}</caption>`;
   return scrollableRegion(
     title,
     html`<table class="sticky">${caption}<thead><tr>${heads}</tr></thead><tbody>${body}</tbody></table>`,
@@ -154,7 +155,8 @@ function renderTable(title: string, { head, align, rows }: ReportTable, isStacke
 
 function renderCell(cell: TableCell): Markup {
   if (typeof cell === "string") return html`${withNoBreakSpaces(cell)}`;
-  const { text, tone = "plain", href } = cell;
+  const { text, tone = "plain", href, isProse } = cell;
+  if (isProse) return html`${renderInlineCode(withNoBreakSpaces(text))}`;
   const shown = href === undefined ? html`${withNoBreakSpaces(text)}` : html`<a href="#${href}">${text}</a>`;
   return tone === "plain" ? shown : html`<span class="${tone}">${shown}</span>`;
 }

@@ -286,7 +286,7 @@ li.lit{filter:none;background:var(--sunken);box-shadow:-3px 0 0 var(--accent)}
 .picture td[data-head]:not(:empty)::before,.stacked td[data-head]:not(:empty)::before{content:attr(data-head) ": ";color:var(--ink-3)}
 .picture tbody th,.stacked tbody th{font-weight:650;flex-basis:100%}
 .picture .num,.stacked .num{white-space:normal}
-.picture caption{display:table-caption;padding:.5rem .7rem 0;text-align:left;color:var(--ink-3)}
+.picture caption,.stacked caption{display:table-caption;padding:.5rem .7rem 0;text-align:left;color:var(--ink-3)}
 .about{float:none;display:block}
 .picture tr,.stacked tr{display:flex;flex-wrap:wrap;gap:0 1rem;padding:.5rem .7rem;border-bottom:1px solid var(--rule-2)}
 .picture tbody tr>*,.stacked tbody tr>*{display:block;min-width:0;border:0;padding:0;text-align:left}

@@ -14,6 +14,7 @@ export type RowWord = (typeof ROW_WORDS)[number];
 
 export interface ComparisonRow {
   name: string;
+  /** The values as measured, which are also in each run's own report. */
   base: string;
   head: string;
   /** Undefined if the row does not decide the verdict. */
@@ -23,9 +24,9 @@ export interface ComparisonRow {
    * all.
    */
   change: string;
-  /** True if `base` is corrected for the machine's speed, and so differs from the value in the base's own report. */
-  isCorrected?: boolean;
-  /** `head` / `base`, for a deciding figure whose change is shown in percent. */
+  /** The base's value on the head's machine, if `change` is computed from it and not from the measured `base`. */
+  correctedBase?: string | undefined;
+  /** The change as a factor, for a deciding figure whose change is shown in percent. */
   ratio?: number | undefined;
   metric?: ComparedMetric;
   failure?: CorrectnessChange;
@@ -116,13 +117,14 @@ function figureRow(metric: ComparedMetric, result: CompareResult, withGroup: boo
     );
     return { name, base, head, word, change: "", metric };
   }
-  // A figure that decides nothing has no change to explain, so it is shown as measured.
-  const shownBase = (word && metric.expected) ?? metric.base;
-  const [base, head] = [formatFigure(metric, shownBase), formatFigure(metric, metric.head)];
-  const isCorrected = base !== formatFigure(metric, metric.base);
-  const ratio = word && shownBase && metric.head && !isCause(metric) ? metric.head / shownBase : undefined;
-  const change = word && ratio ? describeChange(metric, word, ratio) : "";
-  return { name, base, head, word, change, isCorrected, ratio, metric };
+  const [base, head] = [formatFigure(metric, metric.base), formatFigure(metric, metric.head)];
+  const expected = metric.expected ?? metric.base;
+  if (!word || !expected || !metric.head || isCause(metric)) return { name, base, head, word, change: "", metric };
+  const ratio = metric.head / expected;
+  const isCorrected =
+    formatFigure(metric, expected) !== base && formatRatio(ratio) !== formatRatio(metric.head / Number(metric.base));
+  const correctedBase = isCorrected ? formatFigure(metric, expected) : undefined;
+  return { name, base, head, word, change: describeChange(metric, word, ratio), correctedBase, ratio, metric };
 }
 
 function describeChange(metric: ComparedMetric, word: RowWord, ratio: number): string {
@@ -176,5 +178,5 @@ function nameFigure(metric: ComparedMetric, { metrics }: CompareResult, withGrou
 }
 
 /** A row in one line, for formats without tables. */
-export const describeRowBriefly = ({ base, head, change }: ComparisonRow): string =>
-  `base: ${base}, head: ${head}${change && `, ${change}`}`;
+export const describeRowBriefly = ({ base, correctedBase, head, change }: ComparisonRow): string =>
+  `base: ${base}${correctedBase ? ` (${correctedBase} at the speed of the head's machine)` : ""}, head: ${head}${change && `, ${change}`}`;

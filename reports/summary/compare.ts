@@ -85,15 +85,18 @@ const BEST_CASE_SUBJECTS: Readonly<Record<string, string>> = {
   "bestCase.p99": "the slowest 1% of lock calls take",
 };
 
-function describeRow({ name, base, head, metric, failure }: ComparisonRow): string {
+function describeRow({ name, base, correctedBase, head, metric, failure }: ComparisonRow): string {
   if (failure?.change === "vanished") return `it fixes this failure: ${name}`;
   if (!metric) return `${name} went from ${base} to ${head}`;
   const start = name.lastIndexOf(": ");
   const owner = start < 0 ? "" : `in ${name.slice(0, start)}, `;
   if (isCause(metric) && metric.note) return `${owner}${escapeAndTruncate(metric.note)}`;
+  const rose = (metric.verdict === "regressed") === (metric.better === "lower");
+  // On a faster machine, a slower lock can take less time than before.
+  if (correctedBase && rose !== Number(metric.head) > Number(metric.base))
+    return `${lowerFigureName(name)} is ${head}, and the base's ${base} would be ${correctedBase} on the same machine`;
   const subject = BEST_CASE_SUBJECTS[metric.metric];
   if (subject) return `${owner}${subject} ${head} instead of ${base}`;
-  const rose = (metric.verdict === "regressed") === (metric.better === "lower");
   return `${lowerFigureName(name)} ${rose ? "rose" : "fell"} from ${base} to ${head}`;
 }
 
@@ -195,7 +198,9 @@ export function describeComparisonSetup(result: CompareResult): string {
   const { paired, simulated, rounds, confirmed, settled, trend } = result;
   if (trend) return describeTrendRuns(trend);
   const [base, head] = baseAndHeadLabels(result);
-  const sides = `Base: ${base} → head: ${head}`;
+  // Reports are often named after their role, which needs no repeating.
+  const sides =
+    base === "base" && head === "head" ? "Compared the head with the base" : `Base: ${base} → head: ${head}`;
   if (settled)
     return `${sides}. Their reports were unclear, so both ran again in ${plural(settled.pairs, "interleaved pair")}.`;
   if (!(paired || simulated) || rounds.base + rounds.head === 0) return `${sides}.`;

@@ -3,7 +3,9 @@
 import { expect, test } from "vitest";
 import { compareResultSchema } from "../../harness/results/compare-schema.ts";
 import { listComparisonNotes } from "../../reports/documents/compare-summary.ts";
+import { compareHeadline } from "../../reports/summary/compare.ts";
 import { compared } from "../fixtures/results/compare-result.ts";
+import { reported } from "../fixtures/results/context.ts";
 import { meteredResult } from "../fixtures/results/metered-result.ts";
 
 const USUAL = { calls: 200, passes: 20, hasFreshCopies: true, p50Ms: 0.2, p99Ms: 0.3, noiseMs: 0, referenceMs: 0.1 };
@@ -89,4 +91,19 @@ test("if the head run's best-case latency was noisy, a comparison fails only for
   const noisy = (p50Ms) => run({ passes: 4, p50Ms, p99Ms: 3.78, noiseMs: 5, referenceMs: 0.31 }, BUSY);
   expect(judge(idle, noisy(0.65))).toMatchObject({ status: "unknown", verdict: "inconclusive" });
   expect(regressed(judge(idle, noisy(1)))).toEqual(["bestCase.p50"]);
+});
+
+test("a comparison on a busy machine states the costs that were measured", () => {
+  const result = judge(run({ p50Ms: 1.18, p99Ms: 7 }), run({ p50Ms: 6.5, p99Ms: 7, referenceMs: 0.325 }));
+  expect(compareHeadline(result)).toBe(
+    "The change is slower: an acquire and release takes 6.50 ms instead of 1.18 ms.",
+  );
+  expect(reported("terminal", result)).toMatch(/Best-case cost p50 +1\.18 ms +6\.50 ms +worse +\+69%\*/);
+});
+
+test("a lock that is slower, but ran on a faster machine, is not said to have risen", () => {
+  const result = judge(run({ p50Ms: 2, p99Ms: 2, referenceMs: 1.5 }), run({ p50Ms: 1.8, p99Ms: 1.8 }));
+  expect(compareHeadline(result)).toMatch(
+    /is 1\.80 ms, and the base's 2\.00 ms would be 0\.600 ms on the same machine/,
+  );
 });

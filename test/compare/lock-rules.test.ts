@@ -120,11 +120,11 @@ test("machine stalls in the latency benchmark hide neither lower peak throughput
   expect(regressed(judge(busy, { ...busy, keptShare: 0.525, pauseErrors: 100 }))).toEqual(["pause.errors", "fullLoad"]);
 });
 
-test("a comparison corrects the base's peak throughput for the machine, so that the change follows from the two values", () => {
+test("a comparison shows both peak throughputs as measured, and corrects their change for the machine", () => {
   expect(rowOf(judge({}, { machine: 0.8, keptShare: 0.35 }), "Peak jobs/s")).toMatchObject({
-    base: "3,500",
+    base: "2,800",
     head: "1,750",
-    isCorrected: true,
+    correctedBase: "3,500",
     word: "worse",
     change: "−50% (allowed: −9%)",
   });
@@ -178,7 +178,7 @@ test.each([
 );
 
 test("a comparison explains a correction for the machine only if a shown row has one", () => {
-  const footnotes = (head) => comparisonChangeTable(judge({}, head)).filter((block) => /^\* Corrected/.test(block));
+  const footnotes = (head) => comparisonChangeTable(judge({}, head)).filter((block) => /^\* The change/.test(block));
   expect([footnotes({ machine: 0.8, keptShare: 0.35 }).length, footnotes({}).length]).toEqual([1, 0]);
 });
 

@@ -56,6 +56,14 @@ test("a run without a figure does not remove it from the trend", () => {
   expect(judge([good, { ...good, latency: undefined }, slow]).status).toBe("failed");
 });
 
+test("a trend keeps the measured values beside the corrected ones, and numbers the runs on its axes", () => {
+  const result = judge([...costing(1, 1), withBestCase({ p50Ms: 2, referenceMs: 0.3 })]);
+  const { measured, values } = result.trend.figures.find(({ metric }) => metric === "bestCase.p50");
+  expect(measured).toEqual([0.2, 0.2, 2]);
+  expect(values[0]).toBeGreaterThan(0.2);
+  expect(reported("html", result)).toMatch(/>run<\/text>(<text[^>]*>[123]<\/text>){3}/);
+});
+
 const broken = { ...failedConvergeResult(), config: {} };
 const sound = (seed: number) => ({
   ...convergeResult(broken.crdts.map((crdt) => ({ ...crdt, failed: {}, failures: [] }))),

@@ -6,6 +6,7 @@ import {
   SECRET_PLACEHOLDER_PATTERN,
   withSecretPlaceholders,
 } from "../secrets.ts";
+import { shellLiteral } from "../words.ts";
 import { didYouMean } from "./nearest.ts";
 import { expandSecretPlaceholders } from "./secret-variables.ts";
 import { formatDurationMs, parseDurationMs, parseInteger, parseRate, type Rate, UnitError } from "./units.ts";
@@ -166,9 +167,7 @@ export function splitList(text: string): string[] {
   return [...pieces, text.slice(start)].map((piece) => piece.trim()).filter((piece) => piece !== "");
 }
 
-/** Quotes for POSIX shells, and only where it is needed. */
-export const shellLiteral = (text: string): string =>
-  /^[\w@%+=:,./-]+$/.test(text) ? text : `'${text.replaceAll("'", `'\\''`)}'`;
+export { shellLiteral };
 
 /** Shell-quotes an argument for printing or storage, and replaces each secret with an environment variable. */
 export const shellQuote = (text: string): string => shellCommand([text]);

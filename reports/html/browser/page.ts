@@ -54,7 +54,7 @@ document.addEventListener(
 );
 
 function openTarget(): void {
-  const target = document.getElementById(decodeURIComponent(location.hash.slice(1)));
+  const target = document.getElementById(location.hash.slice(1));
   for (let node = target; node; node = node.parentElement) if (node instanceof HTMLDetailsElement) unfold(node);
   const inner = target?.tagName === "ARTICLE" && target.querySelector("details");
   if (inner) inner.open = true;

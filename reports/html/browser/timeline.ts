@@ -10,6 +10,8 @@ import {
 } from "./dom.ts";
 import { listAxisTicks } from "./ticks.ts";
 
+const NOTE_GAP_PX = 24;
+
 function addShape(parent: Element, name: string, attributes: Record<string, string | number>): SVGElement {
   const shape = document.createElementNS("http://www.w3.org/2000/svg", name);
   setAttributes(shape, attributes);
@@ -112,6 +114,7 @@ setUpMatchingElements(".timeline", (box) => {
   /** Shows the note below the drawing, at this percentage of its width and never beyond its edges. */
   function placeNote(x: number | undefined): void {
     note.hidden = x === undefined;
+    note.style.top = "";
     note.style.left = `${x}%`;
     note.style.transform = `translateX(-${x}%)`;
   }
@@ -133,6 +136,15 @@ setUpMatchingElements(".timeline", (box) => {
       note.textContent = fault.dataset.note!;
       placeNote(toScreen(placeAt(event)));
     }
+    // A finger would cover the note, so after a tap it stays below the drawing.
+    if (event.pointerType !== "touch") moveNoteToPointer(event);
+  }
+
+  /** Shows the note below the pointer, or above it if the window ends too soon. */
+  function moveNoteToPointer({ clientY }: PointerEvent): void {
+    const fitsBelow = clientY + NOTE_GAP_PX + note.offsetHeight <= innerHeight;
+    const topPx = fitsBelow ? clientY + NOTE_GAP_PX : clientY - NOTE_GAP_PX - note.offsetHeight;
+    note.style.top = `${topPx - box.getBoundingClientRect().top}px`;
   }
 
   function zoom(factor: number, around = chosen ? placeOfEvent(events[chosen - 1]!) : (from + to) / 2): void {

@@ -74,7 +74,8 @@ function draw(
   { edgesMs, shares }: LatencyBins,
   limits: readonly ChartLimit[],
 ): Markup {
-  const plot: PlotArea = { left: 40, right: size.width - 16, top: 20, bottom: HEIGHT - 38 };
+  // The right margin has room for half of a label, which is centred on its tick.
+  const plot: PlotArea = { left: 40, right: size.width - TICKS_APART_PX / 2, top: 20, bottom: HEIGHT - 38 };
   // `latencyScale` is vertical, so pass the left and right edges as its bottom and top.
   const x = latencyScale([...edgesMs, ...limits.map(({ value }) => value)], {
     ...plot,

@@ -153,6 +153,29 @@ describe.skipIf(chromiumPath === undefined)(`HTML reports in a browser${withoutB
     await close(page);
   });
 
+  it("a timeline's note is near the pointer, and inside a low window", async () => {
+    const { page } = await open("lock-passed", exampleResults["lock-passed"]?.() as Result, {
+      viewport: { width: 1366, height: 650 },
+    });
+    const drawing = (await page.locator("#time .timeline > svg").boundingBox())!;
+    await page.evaluate(`scrollBy({ top: ${drawing.y - 450}, behavior: "instant" })`);
+    for (const y of [500, 640]) {
+      await page.mouse.move(600, y);
+      const note = (await page.locator("#time .event-note").boundingBox())!;
+      expect(note.y + note.height).toBeLessThanOrEqual(650);
+      expect(Math.abs(note.y + note.height / 2 - y)).toBeLessThan(100);
+    }
+    await close(page);
+  });
+
+  it("an address with a stray percent sign opens the page", async () => {
+    const { page, troubles } = await open("matrix", exampleResults.matrix?.() as Result);
+    await page.goto(`${page.url()}#100%`);
+    await page.evaluate("dispatchEvent(new Event('hashchange'))");
+    expect(troubles).toEqual([]);
+    await close(page);
+  });
+
   it("a tap shows a chart's values", async () => {
     const phone = { viewport: { width: 390, height: 800 }, hasTouch: true };
     const { page } = await open("lock-passed", exampleResults["lock-passed"]?.() as Result, phone);

@@ -27,6 +27,11 @@ describe("the HTML report of a lock run", () => {
     expect(page).not.toMatch(/\s(src|href|srcset|data|action)="(?!\.\/|#|data:,")/);
   });
 
+  it("the command as it was typed is quoted for a shell", () => {
+    const page = reported("html", { ...lockResult(), argv: ["lock", "--assert", "acquire.p99<5ms"] });
+    expect(page).toContain("<code>harness lock --assert &#39;acquire.p99&lt;5ms&#39;</code>");
+  });
+
   it("the HTML report escapes all untrusted text", () => {
     const page = reported("html", hostileLockResult());
     expect(page.match(/<script/g)).toHaveLength(1);

@@ -96,7 +96,7 @@ describe("the changes of a comparison", () => {
       what: "Acquire p50",
       tone: "bad",
     });
-    expect(rows[0]?.change).toBe("+505% (allowed: +8%)");
+    expect(rows[0]?.change).toBe("+505%* (allowed: +8%)");
     expect(changeRows(brokenComparison())[0]).toMatchObject({ word: "worse", change: "new failure" });
   });
 
