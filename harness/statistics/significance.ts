@@ -246,8 +246,9 @@ interface GatedArm {
 
 /** How many metrics can fail a comparison: P50, P90 and P99 of acquire and response, and the throughput. */
 export function countTestableMetrics(arms: readonly GatedArm[]): number {
-  const percentiles = (samples: number) =>
-    Object.values(MIN_SAMPLES_PER_PERCENTILE).filter((needed) => samples >= needed).length;
+  // A comparison tests p99.9 only if a threshold names it.
+  const { p50, p90, p99 } = MIN_SAMPLES_PER_PERCENTILE;
+  const percentiles = (samples: number) => [p50, p90, p99].filter((needed) => samples >= needed).length;
   return arms.reduce(
     (sum, { acquiresPerRound, responsesPerRound }) =>
       sum + percentiles(acquiresPerRound) + percentiles(responsesPerRound) + 1,
