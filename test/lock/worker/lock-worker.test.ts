@@ -138,6 +138,6 @@ test("a lock that always throws in its startup smoke test is rejected with its o
 test("a command that the server lacks is explained by its version", async () => {
   const release = () => Promise.reject(new Error("ERR unknown command 'delex', with args beginning with: 'k'"));
   await expect(triedWith(async () => ({ outcome: "granted", token: "t1" }), release)).rejects.toThrow(
-    /DELEX needs Redis 8\.4 or later.*--redis-bin/,
+    /DELEX needs Redis 8\.4 or later.*HARNESS_REDIS_BIN/,
   );
 });
