@@ -37,6 +37,13 @@ export const hotKeysSchema = z.object({
   retryAfterMs: z.number().positive(),
 });
 
+/** A part of a round's load, whose rate changes linearly. */
+const loadStage = z.object({
+  fromPerMinute: z.number().nonnegative(),
+  toPerMinute: z.number().nonnegative(),
+  durationMs: z.number().positive(),
+});
+
 const plannedArm = z.object({
   name: z.string(),
   role: z.enum(["control", "lock"]),
@@ -134,6 +141,12 @@ const planWithoutTrials = z.object({
       perMinute: z.number().positive(),
       arrivals: z.enum(["poisson", "constant"]),
       keys: z.union([z.literal("per-job"), z.int().positive()]),
+      /** The keys follow a Zipf distribution with this exponent. Absent: all are equally likely. */
+      zipfExponent: z.number().positive().optional(),
+      /** The stages that each round plays. `perMinute` is their mean. */
+      stages: z.array(loadStage).min(1).readonly().optional(),
+      /** A worker asks again for a refused key, after 0.5 to 1.5 times this. Absent: it leaves the job to `onSkip`. */
+      retryAfterMs: z.number().positive().optional(),
     }),
     z.object({
       kind: z.literal("max"),
@@ -172,6 +185,8 @@ const planWithoutTrials = z.object({
   hasOwnHosts: z.boolean().optional(),
   /** The length of a timer of the lock that a search waits for, ms. Calls and jobs may take this much longer. */
   ownTimerMs: z.number().positive().optional(),
+  /** True: the faults only add steady latency to a run that measures performance. */
+  hasOnlyLatency: z.boolean().optional(),
   /** The modules with the user's own checks. */
   checks: z.array(z.string()).readonly().optional(),
   /** The name of the fault profile. Absent: the faults were given one by one. */
@@ -215,6 +230,7 @@ const lockPlanSchema = planWithoutTrials.extend({
 export type LockPlan = z.infer<typeof lockPlanSchema>;
 export type HotKeys = z.infer<typeof hotKeysSchema>;
 export type JobTime = z.infer<typeof jobTime>;
+export type LoadStage = z.infer<typeof loadStage>;
 export type PlannedArm = z.infer<typeof plannedArm>;
 export type PlannedArrival = z.infer<typeof plannedArrival>;
 export type PlannedRound = z.infer<typeof plannedRound>;
@@ -228,8 +244,8 @@ export const findHotKeys = ({ load }: Pick<LockPlan, "load">): HotKeys | undefin
 export const hasRivalLoops = ({ load, workers }: Pick<LockPlan, "load" | "workers">): boolean =>
   load.kind === "max" && load.hotKeys !== undefined && workers * load.inFlight > load.hotKeys.count;
 
-export function isPerformanceOnly({ rounds, load }: LockPlan): boolean {
-  return load.kind === "max" || rounds.every(({ faults }) => faults.length === 0);
+export function isPerformanceOnly({ rounds, load, hasOnlyLatency }: LockPlan): boolean {
+  return load.kind === "max" || hasOnlyLatency === true || rounds.every(({ faults }) => faults.length === 0);
 }
 
 /** The times of a plan that the run and the checks have a rule for. */

@@ -12,7 +12,6 @@ import {
   oneOf,
   option,
   type Preset,
-  rateParser,
   redisUrlParser,
   secretTokenParser,
   seedParser,
@@ -26,7 +25,9 @@ import { topologyNames } from "../redis/topologies/shapes.ts";
 import { isSweptUnderFaults } from "../results/lock-schema.ts";
 import { OPTIONAL_LOCK_TESTS } from "../results/lock-tests.ts";
 import { assertionParser } from "./assertions/assertion.ts";
-import { type JobTimeOption, parseJobTime } from "./plan/job-time.ts";
+import { type JobTimeOption, longestJobMs, parseJobTime } from "./plan/job-time.ts";
+import { countParallelKeys, formatKeys, isZipf, parseKeys } from "./plan/keys.ts";
+import { findStages, parseRateOption } from "./plan/stages.ts";
 import { MAX_CONCURRENCY, MAX_WORKERS, suggestSweepForList, sweepOptionType } from "./sweep/option.ts";
 
 const load = "Load";
@@ -37,12 +38,6 @@ const servers = "Redis";
 const hosts = "Other hosts";
 
 const jobTime: OptionValueParser<JobTimeOption> = { argument: "DISTRIBUTION", parse: parseJobTime };
-
-/** How many keys the jobs share; `per-job` gives each its own. */
-const keys: OptionValueParser<number | "per-job"> = {
-  argument: "N",
-  parse: (written) => (written.trim() === "per-job" ? "per-job" : integerParser().parse(written)),
-};
 
 /** The size of a fault in ms. It may be 0. */
 const faultSize = (options: { signed?: boolean } = {}): OptionValueParser<number> => ({
@@ -91,11 +86,11 @@ export const lockOptions = {
   }),
   rate: option({
     group: load,
-    type: rateParser,
+    type: { argument: "RATE", parse: parseRateOption },
     default: "1200/min",
-    examples: ["1200", "20/s", "max"],
+    examples: ["20/s", "max", "'20/s for 1min, 200/s for 10s'"],
     summary:
-      "Job arrival rate, per minute unless a unit is given. max: as fast as possible, which measures only performance",
+      "Job arrival rate, per minute unless a unit is given, or stages of rates. max: as fast as possible, which measures only performance",
   }),
   duration: option({
     group: load,
@@ -120,8 +115,9 @@ export const lockOptions = {
   }),
   keys: option({
     group: load,
-    type: suggestSweepForList("keys", keys),
+    type: suggestSweepForList("keys", { argument: "N", parse: parseKeys }),
     default: "per-job",
+    examples: ["8", "'zipf(1000)'"],
     summary:
       "Number of keys that the jobs share. The value per-job gives each job its own key. With --rate max, workers compete for the keys",
   }),
@@ -135,7 +131,7 @@ export const lockOptions = {
     group: load,
     type: durationParser(),
     whenAbsent: `${HOT_KEY_DEFAULTS.retryAfterMs}ms`,
-    summary: "With --rate max --keys N: the mean pause before a refused worker asks again",
+    summary: "With --keys N and --rate max or --sweep rate: the mean pause before a refused worker asks again",
   }),
   sweep: option({
     group: load,
@@ -392,6 +388,10 @@ const shortestRoundMs = 200;
 export const hasHotKeys = ({ rate, keys }: Pick<LockOptionValues, "rate" | "keys">): boolean =>
   rate === "max" && keys !== "per-job";
 
+/** Whether a refused worker asks again. Waiting for a redelivery would measure the queue, and not a key's capacity. */
+export const retriesRefusals = (values: Pick<LockOptionValues, "rate" | "keys" | "sweep">): boolean =>
+  hasHotKeys(values) || (values.sweep?.of === "rate" && values.keys !== "per-job");
+
 /**
  * The minimum number of lock holds per round. With fewer, a single hold changes the round's metrics by more than 10%.
  */
@@ -411,7 +411,8 @@ const rules: readonly Rule[] = [
       ? `--sweep ${flagName(sweep.of)} needs jobs and faults: remove --rate max.`
       : undefined,
   ({ sweep, faults, preset, trace }) => {
-    const hasFaults = faults.length > 0 && faults.join() !== "none";
+    // A rate sweep allows added latency, which planning tells from other faults.
+    const hasFaults = sweep?.of !== "rate" && faults.length > 0 && faults.join() !== "none";
     const other = hasFaults ? "--faults" : preset ? "--preset" : trace === "on" ? "--trace on" : undefined;
     const measuring = nameLoadSweep(sweep);
     return (
@@ -433,9 +434,13 @@ const rules: readonly Rule[] = [
     sweep && remoteWorkers > 0 ? "--sweep starts new workers for each step: remove --remote-workers." : undefined,
   ({ sweep, rate }) =>
     sweep?.of === "rate" && rate === "max" ? "--sweep rate sets the job rate itself: remove --rate max." : undefined,
-  ({ sweep, keys }) =>
-    sweep?.of === "rate" && keys !== "per-job"
-      ? "--sweep rate gives each job its own key: remove --keys. For a hot key, use --sweep workers=1,2,4,8 --keys 1."
+  ({ sweep, rate }) =>
+    sweep?.of === "rate" && findStages(rate)
+      ? "--sweep rate sets the job rate itself: remove the stages of --rate."
+      : undefined,
+  ({ rate, keys }) =>
+    rate === "max" && isZipf(keys)
+      ? `--keys ${formatKeys(keys)} needs jobs at a fixed rate: use one, such as --rate 20/s, or --sweep rate.`
       : undefined,
   ({ rate, duration }) =>
     rate !== "max" && rate.perMinute * duration < 60_000
@@ -503,7 +508,9 @@ const rules: readonly Rule[] = [
       ? "--rate max measures performance, which tracing every command would distort. Remove `--trace on`, or use a fixed rate."
       : undefined,
   (values, given) => {
-    const key = hasHotKeys(values) ? undefined : (["hold", "retryAfter"] as const).find(given);
+    if (given("hold") && !hasHotKeys(values) && retriesRefusals(values))
+      return "With --sweep rate, a job holds its key while it runs: replace --hold with --job-time.";
+    const key = retriesRefusals(values) ? undefined : (["hold", "retryAfter"] as const).find(given);
     return key && `--${flagName(key)} applies only to workers that compete for keys: add --rate max --keys 1.`;
   },
   ({ hold, ttl }) =>
@@ -546,7 +553,8 @@ type Defaults = Partial<Record<keyof LockOptionValues, string>>;
  * The option defaults for `--sweep`, in command-line syntax. In a sweep of the load, short jobs leave the lock as the
  * main cost.
  */
-export function chooseSweepDefaults({ sweep, virtual, queue }: LockOptionValues, origins: Origins): Defaults {
+export function chooseSweepDefaults(values: LockOptionValues, origins: Origins): Defaults {
+  const { sweep, virtual, queue } = values;
   if (sweep?.of === "ttl") {
     const canSimulate = !realRunOnlyOptions.some((key) => isSetByUser(origins[key]));
     // A queue on a server of its own is replaced by a model, which is much faster to simulate.
@@ -557,7 +565,18 @@ export function chooseSweepDefaults({ sweep, virtual, queue }: LockOptionValues,
   const always = { faults: "none", jobTime: "constant(1ms)" };
   if (sweep.of === "hold" || sweep.of === "retryAfter") return { ...always, rate: "max", duration: "6s", keys: "1" };
   if (sweep.of !== "rate") return { ...always, rate: "max", duration: "6s" };
-  return { ...always, rate: "250/s", duration: "3s", rounds: virtual ? "3" : "2" };
+  const rate = `${chooseFirstPerSecond(values, isSetByUser(origins.jobTime))}/s`;
+  return { ...always, rate, duration: "3s", rounds: virtual ? "3" : "2" };
+}
+
+const FIRST_SWEPT_PER_SECOND = 250;
+
+/** A rate sweep begins with its busiest key locked at most half of the time, because an overload drains slowly. */
+function chooseFirstPerSecond({ keys, jobTime }: LockOptionValues, hasChosenJobTime: boolean): number {
+  if (!hasChosenJobTime || jobTime.kind === "recorded") return FIRST_SWEPT_PER_SECOND;
+  const jobMs = jobTime.kind === "lognormal" ? jobTime.p50Ms : longestJobMs(jobTime);
+  const perSecond = Math.min(FIRST_SWEPT_PER_SECOND, (500 * countParallelKeys(keys)) / jobMs);
+  return Math.max(1, Number(perSecond.toPrecision(2)));
 }
 
 /** Extends the default duration for a long Redis pause, so that the other faults still fit in each round. */

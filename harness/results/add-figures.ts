@@ -11,6 +11,7 @@ import type {
   LockContentionMetrics,
   MachineUsage,
   RedisUsage,
+  StageFigures,
   StatisticalPower,
 } from "./lock-schema.ts";
 
@@ -68,6 +69,7 @@ const MERGES: { [Name in keyof Required<ArmFigures>]: Merge<ArmFigures[Name]> } 
   hotKeys: ifInEveryRound(addHotKeys),
   machine: ifInEveryRound(addMachineUsages),
   failover: ifInAnyRound(addFailovers),
+  stages: ifInAnyRound(addStages),
   coldCalls: ifInAnyRound(addCounts),
   figures: ifInEveryRound(addNamedFigures),
 };
@@ -142,6 +144,21 @@ function addFailovers(rounds: readonly FailoverFigures[]): FailoverFigures {
     downtime: mergeLatencies(rounds.map(({ downtime }) => downtime)),
     ...sumFields(rounds, "heldLocks", "lostLocks"),
   };
+}
+
+function addStages(rounds: readonly StageFigures[][]): StageFigures[] {
+  return rounds[0]!.map(({ stage }, index) => {
+    const same = rounds.flatMap((stages) => stages[index] ?? []);
+    const drainsMs = same.flatMap(({ drainMs }) => drainMs ?? []);
+    return {
+      stage,
+      ...sumFields(same, "offered"),
+      acquireOutsideFaults: mergeLatencies(same.map(({ acquireOutsideFaults }) => acquireOutsideFaults)),
+      grant: mergeLatencies(same.map(({ grant }) => grant)),
+      response: mergeLatencies(same.map(({ response }) => response)),
+      drainMs: drainsMs.length === 0 ? undefined : Math.max(...drainsMs),
+    };
+  });
 }
 
 function addLeases(rounds: readonly LeaseFigures[]): LeaseFigures {

@@ -183,6 +183,18 @@ const failoverFiguresSchema = z.object({
   assumesDetection: z.boolean().optional(),
 });
 
+/** The figures of the jobs that were due in one stage of `--rate`. Latencies are defined as for a round. */
+const stageFiguresSchema = z.object({
+  /** The stage as it is written, such as `200/s for 10s`. */
+  stage: z.string(),
+  offered: z.int(),
+  acquireOutsideFaults: latencySchema,
+  grant: latencySchema,
+  response: latencySchema,
+  /** Only for a burst's last stage: the longest time until the backlog was as short as before the burst. */
+  drainMs: z.number().optional(),
+});
+
 const armFiguresSchema = z.object({
   jobs: jobCountsSchema,
   /** The jobs that were completed during the load, divided by its length. */
@@ -226,6 +238,8 @@ const armFiguresSchema = z.object({
   machine: machineUsageSchema.optional(),
   /** Absent for a no-lock baseline, and without a failover. */
   failover: failoverFiguresSchema.optional(),
+  /** Present only if `--rate` has stages. */
+  stages: z.array(stageFiguresSchema).optional(),
   /** How many worker processes made their first lock call, which may have to connect or load a script. */
   coldCalls: z.int().optional(),
   /** Numbers that need no field of their own, by the name of their figure. Its entry says how rounds are merged. */
@@ -797,6 +811,7 @@ export type SweptOption = (typeof SWEPT_OPTIONS)[number];
 export type ParameterSweep = z.infer<typeof sweepSchema>;
 export type SweepPoint = z.infer<typeof sweepPointSchema>;
 export type SaturationPoint = z.infer<typeof kneeSchema>;
+export type StageFigures = z.infer<typeof stageFiguresSchema>;
 export type ArmFigures = z.infer<typeof armFiguresSchema>;
 export type ArmResult = z.infer<typeof armSchema>;
 export type AcquireChartPoints = z.infer<typeof acquirePointsSchema>;

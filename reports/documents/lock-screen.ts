@@ -4,7 +4,7 @@ import { groupBy } from "../../harness/core/collections.ts";
 import { isClosedLoop, loadDurationMinutes } from "../../harness/results/figures/lock-figure.ts";
 import { NOT_GUARANTEED_MESSAGES } from "../../harness/results/lock-limits.ts";
 import type { LockResult } from "../../harness/results/lock-schema.ts";
-import type { TerminalSummary } from "../document.ts";
+import type { ReportBlock, ReportTable, TerminalSummary } from "../document.ts";
 import { escapeAndTruncate, formatDuration, formatNumber, formatRunDuration, joinWithAnd, plural } from "../format.ts";
 import { assertionTable } from "../summary/assertions.ts";
 import { adviseOnJobHandler, describeQueueSettings } from "../summary/handler.ts";
@@ -14,6 +14,7 @@ import { explainMissingPeakThroughput } from "../summary/lock-benchmarks.ts";
 import { explainBacklog, lockColumnHeading } from "../summary/lock-figures.ts";
 import { listKeptKeys } from "../summary/long-use.ts";
 import { headlineTable } from "./lock-metric-table.ts";
+import { stageTables } from "./lock-stages.ts";
 import { describeLatencyGrowth, describeMemoryUse } from "./long-run.ts";
 
 const MAX_NAMED_LOCKS = 3;
@@ -64,7 +65,8 @@ function describeParts({ parts, simulated }: LockResult): string {
 
 /** The one-screen terminal summary of a lock run without defects. */
 export function summariseForTerminal(result: LockResult): TerminalSummary {
-  const figures = [headlineTable(result), assertionTable(result)].flatMap((table) => (table ? { table } : []));
+  const blocksOf = (table: ReportTable | undefined): ReportBlock[] => (table ? [{ table }] : []);
+  const figures = [...blocksOf(headlineTable(result)), ...stageTables(result), ...blocksOf(assertionTable(result))];
   const conditions = [
     ...describeQueueSettings(result),
     ...explainBacklog(result),

@@ -34,6 +34,7 @@ import { closedLoopSection, closedLoopTable, explainClosedLoop } from "./closed-
 import { drawPauseAndStallHistograms, headlineCharts } from "./lock-charts.ts";
 import { headlineTable, metricTable } from "./lock-metric-table.ts";
 import { describeLockRunSetup, describeRounds, summariseForTerminal } from "./lock-screen.ts";
+import { stageTables } from "./lock-stages.ts";
 import { jobOutcomeTable, roundsTable } from "./lock-tables.ts";
 import { describeLatencyGrowth, describeMemoryUse, longRunSections, timelineTable } from "./long-run.ts";
 
@@ -81,6 +82,7 @@ export function buildLockReport(result: LockResult): ReportDocument {
     evidence: [],
     sections: [
       ...(isClosedLoop(result) ? [closedLoopSection(result)] : []),
+      { id: "stages", title: "Stages of the load", blocks: stageTables(result) },
       ...longRunSections(result),
       {
         id: "table",

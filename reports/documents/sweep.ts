@@ -174,7 +174,9 @@ function kneeTable(sweep: ParameterSweep): ReportTable | undefined {
  * Explains that at a fixed rate, a refused job waits for the queue's redelivery, so that the lock is not blamed for the
  * delay.
  */
-function describeRedelivery({ config }: LockResult, { points }: ParameterSweep): string[] {
+function describeRedelivery({ config }: LockResult, { of, points }: ParameterSweep): string[] {
+  // In a rate sweep with shared keys, a refused worker asks again.
+  if (of === "rate" && (config.keys ?? "per-job") !== "per-job") return [];
   const isRedelivered = ({ jobs }: SweepPoint) => jobs.offered > 0 && jobs.skipped > jobs.dropped;
   if (!points.some(isRedelivered)) return [];
   return [

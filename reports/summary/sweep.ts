@@ -172,6 +172,8 @@ export function describeSweep({ config, plan }: LockResult, { of, points }: Para
       ? "as fast as possible"
       : `jobs${of === "jobTime" ? "" : ` of ${config.jobTime}`}${of === "rate" ? "" : ` at ${config.rate}`}`;
   const keys = plan.hotKeys && of !== "keys" ? ` on ${plural(plan.hotKeys.count, "key")}` : "";
+  const shared = of === "rate" && (config.keys ?? "per-job") !== "per-job" ? ` with --keys ${config.keys}` : "";
+  const latency = of === "rate" && plan.profile !== "none" && config.faults ? `, under ${config.faults}` : "";
   const hold = plan.hotKeys && of !== "hold" ? `, held for ${config.hold}` : "";
-  return `A sweep of ${flagOfSweep(of)} in ${steps} of ${rounds}: ${workers}${concurrency}, ${load}${keys}${hold}`;
+  return `A sweep of ${flagOfSweep(of)} in ${steps} of ${rounds}: ${workers}${concurrency}, ${load}${keys}${shared}${hold}${latency}`;
 }

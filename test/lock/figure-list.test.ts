@@ -50,6 +50,7 @@ test("every figure can have a threshold, and a limit in some run", async () => {
     { faults: "crashes" },
     { topology: "sentinel", faults: "failover" },
     { sweep: "rate" },
+    { rate: "20/s for 5s, 100/s for 5s" },
     { ...ownLock, duration: "10min" },
   ];
   const open = new Set(limits.values());

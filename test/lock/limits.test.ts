@@ -44,3 +44,15 @@ test("a rate sweep that sustains no step does not pass", async () => {
   expect(stdout).toContain("The backlog of set-nx grew even at 200/s");
   expect(exitCode).toBe(2);
 });
+
+test("a lock that keeps a limit over the whole load, but not in a burst, fails in that stage", async () => {
+  const load = ["--rate", "10/s for 20s, 100/s for 1s", "--keys", "1", "--job-time", "20ms", "--faults", "none"];
+  const cwd = folderForTest();
+  const args = ["lock", "--virtual", ...load, "--no-control", "--seed", "1", "--assert", "grant.p50<50ms"];
+  const { stdout, exitCode } = await startHarness(args, cwd);
+  expect(stdout).toMatch(/FAILED {2}Lock wait p50 is .+ in stage 2 \(100\/s for 1s\)/);
+  expect(exitCode).toBe(1);
+  const [{ grant, stages }] = JSON.parse(readFileSync(join(latestRun(cwd), "result.json"), "utf8")).arms;
+  expect(grant.p50Ms).toBeLessThan(50);
+  expect(stages.map(({ offered }) => offered)).toEqual([200, 100]);
+});

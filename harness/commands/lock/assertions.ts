@@ -9,6 +9,8 @@ import { benchmarkDurationFactor } from "../../lock/benchmark/phase.ts";
 import { assumesDetectionTime, isFailover, STATE_DETECTION_TIME } from "../../lock/checks/failover.ts";
 import type { MatrixLock } from "../../lock/matrix/cells.ts";
 import { hasHotKeys, type LockOptionValues } from "../../lock/options.ts";
+import { findStages } from "../../lock/plan/stages.ts";
+import { findBursts } from "../../lock/result/stages.ts";
 import { hasOnlyWorkloadCommands } from "../../lock/run/server-counters.ts";
 import { isWithinLimit } from "../../results/figures/assertion.ts";
 import { countNeededSamples } from "../../results/figures/figure.ts";
@@ -59,6 +61,9 @@ const CONDITIONS: Readonly<Record<Condition, Obstacle>> = {
     !plan.rounds.some(({ faults }) => faults.some((fault) => isFailover(fault, plan))) &&
     "this run has no failover. Add --topology sentinel --faults failover",
   crash: ({ plan }) => !hasFault(plan, ["worker-kill"]) && "no worker crashes in this run. Add --faults crashes",
+  burst: ({ values }) =>
+    !findBursts(findStages(values.rate) ?? []).includes(true) &&
+    "the load has no burst. Use stages, such as --rate '20/s for 10s, 200/s for 5s, 20/s for 10s'",
   "no faults": ({ plan }) => !isPerformanceOnly(plan) && "it is measured only without faults. Add --faults none",
   "counted commands": ({ values, plan }) =>
     !(values.virtual || plan.trace || hasOnlyWorkloadCommands(plan)) &&

@@ -3,6 +3,7 @@
 import { invalidOptionsError } from "../../core/errors.ts";
 import { hasFixedLockKey } from "../../lock/call/call.ts";
 import type { LockOptionValues } from "../../lock/options.ts";
+import { formatKeys } from "../../lock/plan/keys.ts";
 import { parseWorkloadText } from "../workload-text.ts";
 import { applyCallOptionToLocks } from "../workloads.ts";
 
@@ -31,7 +32,7 @@ export function rejectFixedKeyConflicts(options: Options): void {
   const reason = "--call passes no `name`, so the lock has a fixed key";
   if (keys !== 1 || sweep?.of === "keys")
     throw invalidOptionsError(
-      `${reason}. Remove ${keys === 1 ? "--sweep keys" : `--keys ${keys}`}, or pass \`name\` to the lock.`,
+      `${reason}. Remove ${keys === 1 ? "--sweep keys" : `--keys ${formatKeys(keys)}`}, or pass \`name\` to the lock.`,
     );
   if (redis.length > 0)
     throw invalidOptionsError(

@@ -31,17 +31,20 @@ import {
   chooseHotKeyDefaults,
   choosePauseDefaults,
   chooseSweepDefaults,
-  hasHotKeys,
   type LockOptionValues,
   optionsForSweepStep,
   rejectConflictingOptions,
+  retriesRefusals,
 } from "../../lock/options.ts";
 import { resolveCustomCheckFiles } from "../../lock/own-checks.ts";
 import { chooseFailoverDefaults, fitFailoversToRun } from "../../lock/plan/failover.ts";
 import { fitRoundsToFaults } from "../../lock/plan/fit-rounds.ts";
 import { type JobTimeOption, longestJobMs, parseRecordedJobTimesMs } from "../../lock/plan/job-time.ts";
+import { formatKeys } from "../../lock/plan/keys.ts";
 import { defaultClaimIntervalMs, type LockExperiment, makeLockPlan } from "../../lock/plan/make-lock-plan.ts";
 import { NO_DONE_CHECK_BASELINE, withPlainHandler } from "../../lock/plan/plain-handler.ts";
+import { findStages, fitRoundsToStages } from "../../lock/plan/stages.ts";
+import { refuseFaultsInRateSweep } from "../../lock/sweep/latency.ts";
 import { type PlannedSweep, shortestRoundMs } from "../../lock/sweep/steps.ts";
 import { chooseTtlSweepDefaults, listCandidateTtlsMs } from "../../lock/sweep/ttl.ts";
 import { topologyNamed } from "../../redis/topologies/shapes.ts";
@@ -183,14 +186,31 @@ function completeLockOptions(
   });
   const swept = basic.values.sweep?.of === "ttl" ? completeTtlSweep(basic, context) : basic;
   rejectFixedKeyConflicts(swept);
-  const { defaults, adjustments } = fitRoundsToFaults(
-    { ...swept.values, faults: faultTexts(swept.values) },
-    swept.origins,
+  const { options, adjustments } = fitRounds(
+    withOptionDefaults(lockOptionTable, swept, chooseHotKeyDefaults(swept.values)),
   );
-  const options = withOptionDefaults(lockOptionTable, swept, { ...chooseHotKeyDefaults(swept.values), ...defaults });
   rejectConflictingOptions(options.values, options.origins);
   return {
     options: { ...options, values: optionsForSweepStep(options.values, options.values.sweep?.values?.[0]) },
+    adjustments,
+  };
+}
+
+/** Sets `--duration` and `--rounds` so that a round fits the stages of the load, or else the faults. */
+function fitRounds(options: LockOptions): { options: LockOptions; adjustments: string[] } {
+  const { values, origins, texts } = options;
+  const stages = findStages(values.rate);
+  if (!stages) {
+    const { defaults, adjustments } = fitRoundsToFaults({ ...values, faults: faultTexts(values) }, origins);
+    return { options: withOptionDefaults(lockOptionTable, options, defaults), adjustments };
+  }
+  const { duration, rounds, adjustments } = fitRoundsToStages(stages, values, origins);
+  return {
+    options: {
+      ...options,
+      values: { ...values, duration, rounds },
+      texts: { ...texts, duration: [formatDurationMs(duration)], rounds: [String(rounds)] },
+    },
     adjustments,
   };
 }
@@ -255,9 +275,11 @@ async function planRun(
   let count = countLongRunParts(values, { hasChosenRounds, longestJobMs: longestJobMs(jobTime) });
   const fits = (faultContext: PlanContext) =>
     tryOr(() => fitsInRound(resolveFaults(faultContext), faultContext), false);
-  // Faults that need longer rounds get fewer parts.
-  while (count > 1 && !fits(faultContextFor(values, count))) count = Math.floor(count * 0.8);
-  resolveFaults(faultContextFor(values, count));
+  // Faults that need longer rounds get fewer parts, unless stages set the length of a round.
+  while (count > 1 && !findStages(values.rate) && !fits(faultContextFor(values, count)))
+    count = Math.floor(count * 0.8);
+  const faults = resolveFaults(faultContextFor(values, count));
+  if (values.sweep?.of === "rate") refuseFaultsInRateSweep(faults);
   for (const value of values.sweep?.values ?? [undefined])
     refuseOversizedParts(optionsForSweepStep(values, value), count, hasChosenRounds);
   const { locks, job, queue, ack } = await loadWorkloads(options, shape, folderOf, choosesTtl);
@@ -282,7 +304,7 @@ async function planRun(
       options: found.options,
       ttlMs:
         queueRequiredByLock(found) === undefined ? undefined : Number(queue.options.lockDurationMs ?? step.visibility),
-      changedDefaults: changedDefaults?.filter(({ unlessWaiting }) => !(unlessWaiting && hasHotKeys(step))),
+      changedDefaults: changedDefaults?.filter(({ unlessWaiting }) => !(unlessWaiting && retriesRefusals(step))),
     })),
     lockInQueue,
     checks,
@@ -478,7 +500,7 @@ function refuseSharedKeys({ keys }: LockOptionValues, locks: readonly ResolvedWo
   const lock = locks.find((one) => queueRequiredByLock(one) !== undefined);
   if (lock === undefined || keys === "per-job") return;
   throw invalidOptionsError(
-    `--lock ${lock.ref.name} locks each job separately, so it cannot protect a key that several jobs share. Remove --keys ${keys}, or use another lock.`,
+    `--lock ${lock.ref.name} locks each job separately, so it cannot protect a key that several jobs share. Remove --keys ${formatKeys(keys)}, or use another lock.`,
   );
 }
 

@@ -31,7 +31,27 @@ export function judgeAssertion(assertion: LockAssertion, arm: string, from: Lock
     const reading = read(assertion, figure, from, index === 0);
     return reading ? judgeReading(assertion, arm, { ...reading, where: describePlace(assertion, figure, from) }) : [];
   });
-  return findDecidingRow(rows) ?? judgeReading(assertion, arm, { value: undefined });
+  const inStages = measured.flatMap((figure, index) => listMissesInStages(assertion, arm, figure, from, index === 0));
+  return findDecidingRow([...inStages, ...rows]) ?? judgeReading(assertion, arm, { value: undefined });
+}
+
+/** The stages that are over a limit, worst first. Otherwise long quiet stages would hide a burst. */
+function listMissesInStages(
+  assertion: LockAssertion,
+  arm: string,
+  figure: LockFigure,
+  from: LockFigureSource,
+  isPrecise: boolean,
+): AssertionResult[] {
+  const stages = figure.isPerStage ? (from.arm.stages ?? []) : [];
+  const rows = stages.flatMap(({ stage, acquireOutsideFaults, grant, response }, index) => {
+    const figures = { ...from.arm, acquireOutsideFaults, grant, response };
+    const ofStage = { ...from, arm: figures, lock: from.lock && figures };
+    const reading = hasFigure(figure, ofStage) ? read(assertion, figure, ofStage, isPrecise) : undefined;
+    if (reading?.value === undefined || isWithinLimit(assertion, reading.value)) return [];
+    return judgeReading(assertion, arm, { ...reading, where: `in stage ${index + 1} (${stage})` });
+  });
+  return rows.sort((a, b) => b.value! - a.value!);
 }
 
 /** Judges a limit on what the benchmarks have measured, without the rounds. */

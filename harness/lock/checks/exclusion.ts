@@ -1,5 +1,5 @@
 import type { HistoryEvent } from "../../contracts/history.ts";
-import { hasRivalLoops } from "../../contracts/lock-plan.ts";
+import { hasRivalLoops, isPerformanceOnly } from "../../contracts/lock-plan.ts";
 import { memoizePerObject } from "../../core/collections.ts";
 import { formatCountWithNoun, formatNanoseconds, withArticle } from "../../core/words.ts";
 import {
@@ -140,7 +140,7 @@ export const mutualExclusionChecker: LockPropertyChecker = {
           .slice(0, 1)
           .some((first) => first.execution !== execution),
     );
-    const hasFaults = round.plan.rounds.some(({ faults }) => faults.length > 0);
+    const hasFaults = !isPerformanceOnly(round.plan);
     const isMeant = hasRivalLoops(round.plan) || (hasFaults && round.plan.load.kind === "open");
     return contested.length === 0 && !isMeant
       ? "no two workers requested the same lock"

@@ -6,6 +6,7 @@ import { formatDurationMs, formatRate, MAX_DURATION_MS } from "../../core/config
 import { invalidOptionsError } from "../../core/errors.ts";
 import type { FaultPlan, PlanContext } from "../../faults/plan-language/fault-plan.ts";
 import type { LockOptionValues } from "../options.ts";
+import { findStages } from "../plan/stages.ts";
 
 export interface LongRunPlan {
   count: number;
@@ -30,13 +31,15 @@ const SATURATED_PART_MS = 5_000;
  * remote workers are not split.
  */
 export function countLongRunParts(
-  { virtual, rate, duration, sweep, remoteWorkers }: LockOptionValues,
+  { virtual, rate, duration, rounds, sweep, remoteWorkers }: LockOptionValues,
   { hasChosenRounds, longestJobMs }: { hasChosenRounds: boolean; longestJobMs: number },
 ): number {
   if (sweep || hasChosenRounds || remoteWorkers > 0) return 1;
   const jobs = rate === "max" ? 0 : (rate.perMinute * duration) / 60_000;
   const isLong = jobs > MAX_JOBS_IN_ONE_PART || (!virtual && duration >= LONG_REAL_RUN_MS);
   if (!isLong) return 1;
+  // A cut within the stages could drop a backlog, so each part plays all of them once.
+  if (findStages(rate)) return rounds;
   if (rate === "max") return Math.floor(duration / SATURATED_PART_MS);
   const wanted = virtual
     ? jobs / JOBS_PER_SIMULATED_PART
@@ -48,8 +51,8 @@ export function countLongRunParts(
 }
 
 /** A real part is one round, so that it is judged soon. */
-export const countRoundsOfPart = ({ virtual, rounds }: LockOptionValues, parts: number): number =>
-  parts > 1 && !virtual ? 1 : rounds;
+export const countRoundsOfPart = ({ virtual, rounds, rate }: LockOptionValues, parts: number): number =>
+  parts > 1 && (!virtual || findStages(rate)) ? 1 : rounds;
 
 /** Whether every fault ends within a round, and none would come sooner in the next round than its `every=` says. */
 export function fitsInRound({ specs }: FaultPlan, { roundMs }: PlanContext): boolean {
@@ -78,6 +81,11 @@ export function refuseOversizedParts(values: LockOptionValues, parts: number, ha
   const maxJobs = getHeapStatistics().heap_size_limit / BYTES_PER_EXECUTION / (lock.length + BASELINES);
   const maxPerMinute = (partMs: number): number => Math.floor((maxJobs * 60_000) / partMs);
   if (rate.perMinute <= maxPerMinute(duration / parts)) return;
+  if (findStages(rate) && !hasChosenRounds)
+    throw invalidOptionsError(
+      `The stages of --rate have more jobs than Node's heap can judge at once. Shorten them to at most ${Math.floor(maxJobs)} jobs. ` +
+        "A longer --duration repeats them.",
+    );
   const canSplit = hasChosenRounds && !values.sweep && rate.perMinute <= maxPerMinute(2 * SHORTEST_PART_MS);
   throw invalidOptionsError(
     `--rate ${formatRate(rate)} for ${formatDurationMs(Math.floor(duration / parts))} gives more jobs than Node's heap can judge at once. ` +

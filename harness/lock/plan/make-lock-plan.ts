@@ -1,8 +1,15 @@
 import { randomExponential, randomLogNormal } from "d3-random";
 import type { FaultDescription, PlannedFault } from "../../contracts/fault.ts";
 import type { ChangedDefault } from "../../contracts/lock-adapter.ts";
-import type { JobTime, LockPlan, PlannedArm, PlannedArrival, PlannedRound } from "../../contracts/lock-plan.ts";
-import { findHotKeys, inFieldOrder } from "../../contracts/lock-plan.ts";
+import type {
+  JobTime,
+  LoadStage,
+  LockPlan,
+  PlannedArm,
+  PlannedArrival,
+  PlannedRound,
+} from "../../contracts/lock-plan.ts";
+import { findHotKeys, inFieldOrder, isPerformanceOnly } from "../../contracts/lock-plan.ts";
 import { isBridged, type ModuleRef } from "../../contracts/module-ref.ts";
 import { formatDurationMs, formatRate } from "../../core/config/units.ts";
 import { invalidOptionsError } from "../../core/errors.ts";
@@ -14,10 +21,12 @@ import type { JobHandlerKind } from "../../results/lock-schema.ts";
 import { formatSkippedTests, type LockTest } from "../../results/lock-tests.ts";
 import { type Warning, warning } from "../../verdict/warnings.ts";
 import { readCallOption } from "../call/call.ts";
-import { HOT_KEY_DEFAULTS, type LockOptionValues } from "../options.ts";
+import { HOT_KEY_DEFAULTS, type LockOptionValues, retriesRefusals } from "../options.ts";
 import { formatJobTime } from "./job-time.ts";
+import { countKeys, createKeyDrawer, isZipf, type KeysOption } from "./keys.ts";
 import { lockName } from "./lock-name.ts";
 import { jobHandlerKindOf, MAIN_BASELINE, NO_DONE_CHECK_BASELINE } from "./plain-handler.ts";
+import { drawStageTimesUs, findStages, formatStage } from "./stages.ts";
 
 /** How often a worker looks for jobs that other workers have left, by default. */
 export const defaultClaimIntervalMs = (visibilityMs: number): number => Math.max(10, Math.round(visibilityMs / 10));
@@ -66,7 +75,7 @@ export function makeLockPlan(experiment: LockExperiment): LockPlan {
   );
   const rounds = latinSquareRunOrders(arms.length, values.rounds).map((order, index): PlannedRound => {
     const round = index + (experiment.firstRound ?? 1);
-    const load = { round, roundMs, arrivals, keys, time: job.time, hasFixedCount: true };
+    const load = { round, roundMs, arrivals, keys, stages: findStages(rate), time: job.time, hasFixedCount: true };
     return {
       round,
       order,
@@ -77,6 +86,7 @@ export function makeLockPlan(experiment: LockExperiment): LockPlan {
     };
   });
   const faults = rounds.flatMap((round) => round.faults);
+  const hasOnlyLatency = values.sweep?.of === "rate" && faults.length > 0;
   const queueOn = values.queueOn ?? queuePlace(experiment, faults);
   return inFieldOrder({
     ...planSettingsFromOptions(values),
@@ -89,14 +99,15 @@ export function makeLockPlan(experiment: LockExperiment): LockPlan {
     faultsReachQueue: (queueOn === "lock" && faults.length > 0) || undefined,
     job,
     checks: experiment.checks,
-    load: costOnly ? planClosedLoop(values) : { kind: "open", perMinute: rate.perMinute, arrivals, keys },
+    load: costOnly ? planClosedLoop(values) : planOpenLoop(values, rate.perMinute),
     roundMs,
     arms,
     rounds,
     proxied: faults.length > 0,
     trace: isTraced(experiment, faults) || undefined,
-    traceBy: topology === "external" && values.trace === "auto" && faults.length > 0 ? "proxy" : undefined,
+    traceBy: topology === "external" && values.trace === "auto" && isTraced(experiment, faults) ? "proxy" : undefined,
     timesReference: !values.virtual || undefined,
+    hasOnlyLatency: hasOnlyLatency || undefined,
     profile: experiment.faults.profile,
   });
 }
@@ -124,10 +135,24 @@ const withQuickRedelivery = (
   },
 });
 
+function planOpenLoop(values: LockExperiment["values"], perMinute: number): LockPlan["load"] {
+  const { rate, arrivals, keys, retryAfter = HOT_KEY_DEFAULTS.retryAfterMs } = values;
+  return {
+    kind: "open",
+    perMinute,
+    arrivals,
+    keys: countKeys(keys),
+    zipfExponent: isZipf(keys) ? keys.exponent : undefined,
+    stages: findStages(rate),
+    retryAfterMs: retriesRefusals(values) ? retryAfter : undefined,
+  };
+}
+
 function planClosedLoop({ concurrency, keys, hold, retryAfter }: LockExperiment["values"]): LockPlan["load"] {
-  if (keys === "per-job") return { kind: "max", inFlight: concurrency };
+  const count = countKeys(keys);
+  if (count === "per-job") return { kind: "max", inFlight: concurrency };
   const hotKeys = {
-    count: keys,
+    count,
     holdMs: hold ?? HOT_KEY_DEFAULTS.holdMs,
     retryAfterMs: retryAfter ?? HOT_KEY_DEFAULTS.retryAfterMs,
   };
@@ -137,8 +162,8 @@ function planClosedLoop({ concurrency, keys, hold, retryAfter }: LockExperiment[
 /**
  * Whether to record the lock's Redis commands. Tracing lowers throughput, so by default only runs with faults use it.
  */
-function isTraced({ values: { trace, rate } }: LockExperiment, faults: readonly PlannedFault[]): boolean {
-  if (rate === "max") return false;
+function isTraced({ values: { trace, rate, sweep } }: LockExperiment, faults: readonly PlannedFault[]): boolean {
+  if (rate === "max" || sweep?.of === "rate") return false;
   return trace === "auto" ? faults.length > 0 : trace === "on";
 }
 
@@ -239,7 +264,8 @@ interface ArrivalShape {
    * because its stored runs must be reproducible from their seeds.
    */
   hasFixedCount?: boolean;
-  keys: "per-job" | number;
+  keys: KeysOption;
+  stages?: readonly LoadStage[] | undefined;
   time: JobTime;
 }
 
@@ -250,11 +276,14 @@ type Streams = (purpose: "arrivals" | "durations" | "keys") => RandomStream;
 export function planJobArrivals(shape: ArrivalShape, streamOf: Streams): PlannedArrival[] {
   const { round, keys } = shape;
   const drawDurationUs = jobTimeUs(shape.time, streamOf("durations"));
-  const keyStream = streamOf("keys");
+  const drawKey = keys === "per-job" ? undefined : createKeyDrawer(keys, streamOf("keys"));
   const drawTimesUs = shape.hasFixedCount && shape.arrivals === "poisson" ? scatterTimesUs : arrivalTimesUs;
-  return drawTimesUs(shape, streamOf("arrivals")).map((atUs, index) => {
+  const timesUs = shape.stages
+    ? drawStageTimesUs(shape.stages, shape.arrivals, streamOf("arrivals"))
+    : drawTimesUs(shape, streamOf("arrivals"));
+  return timesUs.map((atUs, index) => {
     const job = `r${round}-j${index + 1}`;
-    const key = lockName(keys === "per-job" ? job : `k${keyStream.whole(1, keys)}`);
+    const key = lockName(drawKey ? `k${drawKey()}` : job);
     return { job, key, atUs, durationUs: drawDurationUs() };
   });
 }
@@ -336,6 +365,18 @@ function describeHotKeys(plan: LockPlan): string {
   return `, on ${formatCountWithNoun(hotKeys.count, "key")}, held for ${hold}, retried about ${retry} after a refusal`;
 }
 
+function describeOpenLoop(load: Extract<LockPlan["load"], { kind: "open" }>): string {
+  const { perMinute, stages, arrivals, keys, zipfExponent, retryAfterMs } = load;
+  const parts = [
+    stages?.map(formatStage).join(", ") ?? formatRate({ perMinute }),
+    arrivals,
+    keys === "per-job" ? "a key for each job" : formatCountWithNoun(keys, "key"),
+    zipfExponent && `Zipf exponent ${zipfExponent}`,
+    retryAfterMs && `retried about ${formatDurationMs(retryAfterMs)} after a refusal`,
+  ];
+  return parts.filter(Boolean).join(", ");
+}
+
 const HANDLER_STEPS: Readonly<Record<JobHandlerKind, string>> = {
   plain: "works without checking whether the job is already done",
   "redelivery check": "skips a job that was acknowledged or redelivered meanwhile",
@@ -371,7 +412,7 @@ export function describePlan(
       "load",
       load.kind === "max"
         ? `as fast as possible, ${load.inFlight} in flight for each worker${describeHotKeys(plan)}`
-        : `${formatRate({ perMinute: load.perMinute })}, ${load.arrivals}, ${load.keys === "per-job" ? "a key for each job" : `${load.keys} keys`}: ${arrivals} jobs for each lock and baseline`,
+        : `${describeOpenLoop(load)}: ${arrivals} jobs for each lock and baseline`,
     ],
     ["job", `${plan.job.name}, ${formatJobTime(plan.job.time)}`],
     [
@@ -402,9 +443,11 @@ export function describePlan(
     lines.push("", `round ${round?.round}: trial ${scenario} of ${trial.arms[0]?.name}, ${facts}`);
     lines.push(`  ${formatFaults(round?.faults ?? [], descriptions, { separator: "\n  " })}`);
   }
-  const lacksFaults = plan.load.kind === "open" && plan.rounds.every(({ faults }) => faults.length === 0);
+  const lacksFaults = plan.load.kind === "open" && isPerformanceOnly(plan);
   const notes = lacksFaults
-    ? ["Without faults, the run measures only performance and says nothing about safety."]
+    ? [
+        `${plan.hasOnlyLatency ? "With only added latency" : "Without faults"}, the run measures only performance and says nothing about safety.`,
+      ]
     : listPlanCaveats(plan);
   return [...lines, "", ...notes].join("\n").trimEnd();
 }

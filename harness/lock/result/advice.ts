@@ -149,7 +149,7 @@ function roundsNeeded(facts: readonly RoundMeasurements[]): number {
     const rounds = facts.filter((each) => each.arm === arm);
     return {
       acquiresPerRound: medianOf(rounds.map(({ acquires }) => acquires.length)),
-      responsesPerRound: medianOf(rounds.map(({ responsesNs }) => responsesNs.length)),
+      responsesPerRound: medianOf(rounds.map(({ responsesNs }) => responsesNs.size)),
     };
   });
   return roundsForComparison(countTestableMetrics(arms));

@@ -12,6 +12,7 @@ import { summarizeContention } from "./contention.ts";
 import { readMachineUsage } from "./machine-usage.ts";
 import { readRedisUsage, sendsWallClockTimestamp } from "./redis-usage.ts";
 import { plannedArrivalsNs, type RoundMeasurements } from "./round-facts.ts";
+import { measureStages } from "./stages.ts";
 import { mergeTalliedLatencies, type Tally } from "./tallies.ts";
 
 /** Computes the metrics of one lock or baseline: per round, in total, and as chart series. */
@@ -63,7 +64,7 @@ function figuresOf(facts: RoundMeasurements, plan: LockPlan): ArmFigures {
       besideAcquire: summariseLatencies(referencesNs.acquire),
       besideRelease: summariseLatencies(referencesNs.release),
     },
-    response: summariseLatencies(facts.responsesNs),
+    response: summariseLatencies([...facts.responsesNs.values()]),
     service: summariseLatencies(facts.servicesNs),
     starts: summarizeEnqueueLag(facts.starts),
     refusedDeliveries: facts.refusedDeliveries,
@@ -74,6 +75,7 @@ function figuresOf(facts: RoundMeasurements, plan: LockPlan): ArmFigures {
     hotKeys: facts.hotKeys,
     machine: readMachineUsage(facts.index),
     failover: facts.failover,
+    stages: plan.load.kind === "open" && plan.load.stages ? measureStages(facts, plan.load.stages) : undefined,
     figures: { failedCalls: facts.freeKeyAcquires.filter(({ outcome }) => outcome !== "granted").length },
   };
 }

@@ -52,8 +52,12 @@ export interface RoundMeasurements extends RoundCalls {
    * its wait.
    */
   grantsNs: readonly number[];
-  /** The times from the planned arrival of a job to its first acknowledgement, or to the end of the round. */
-  responsesNs: readonly number[];
+  /** The same waits by job. Empty with `--rate max`. */
+  jobWaitsNs: ReadonlyMap<string, number>;
+  /** When each job was first granted its lock, or dropped. */
+  begunNs: readonly number[];
+  /** For each job: the time from its planned arrival to its first acknowledgement, or to the end of the round. */
+  responsesNs: ReadonlyMap<string, number>;
   /** The times from a delivery to its acknowledgement. */
   servicesNs: readonly number[];
   starts: readonly EnqueueTiming[];
@@ -91,6 +95,7 @@ export function collectRoundMeasurements(armRound: ArmRound, plan: LockPlan): Ro
   const begunNs = [...index.arrivals.keys()].flatMap((job) => grants.get(job) ?? drops.get(job) ?? []);
   const releases = executions.flatMap((execution) => execution.releases);
   const hotKeys = measureHotKeys(round, during);
+  const jobWaitsNs = measureJobWaitsNs(index, calls.acquires, grants, acks);
   const tallies = readTallies(index);
   const journaledCycles = releases.filter(({ invoke }) => invoke && isDuringLoad(invoke.atNs)).length;
   return {
@@ -107,7 +112,9 @@ export function collectRoundMeasurements(armRound: ArmRound, plan: LockPlan): Ro
     cycles: tallies.length > 0 ? countTalliedCycles(tallies, during) : journaledCycles,
     tallies,
     ...calls,
-    grantsNs: hotKeys ? measureLockWaitsNs(round) : measureJobWaitsNs(index, calls.acquires, grants, acks),
+    grantsNs: hotKeys ? measureLockWaitsNs(round) : [...jobWaitsNs.values()],
+    jobWaitsNs,
+    begunNs,
     responsesNs: measureResponsesNs(index, acks),
     servicesNs: executions.flatMap(serviceOf),
     starts: startsOf(index, executions, load.startNs),
@@ -183,12 +190,13 @@ function measureJobWaitsNs(
   acquires: readonly TimedAcquire[],
   grants: ReadonlyMap<string, number>,
   acks: ReadonlyMap<string, number>,
-): number[] {
-  return [...Map.groupBy(acquires, ({ job }) => job)].flatMap(([job, calls]) => {
+): Map<string, number> {
+  const waits = [...Map.groupBy(acquires, ({ job }) => job)].flatMap(([job, calls]): [string, number][] => {
     if (job === undefined) return [];
     const firstCallNs = Math.min(...calls.map(({ atNs, tookNs }) => atNs - tookNs));
-    return (grants.get(job) ?? acks.get(job) ?? endOfRoundNs(index)) - firstCallNs;
+    return [[job, (grants.get(job) ?? acks.get(job) ?? endOfRoundNs(index)) - firstCallNs]];
   });
+  return new Map(waits);
 }
 
 /** When each job was dropped, as `--on-skip drop` says. */
@@ -221,13 +229,14 @@ export function plannedArrivalsNs(index: RoundIndex): number[] {
 }
 
 /** A job that was done has no response time if its acknowledgement was never confirmed. */
-function measureResponsesNs(index: RoundIndex, acks: ReadonlyMap<string, number>): number[] {
+function measureResponsesNs(index: RoundIndex, acks: ReadonlyMap<string, number>): Map<string, number> {
   const effects = effectsByJob(index);
-  return [...index.arrivals].flatMap(([job, arrival]) => {
+  const responses = [...index.arrivals].flatMap(([job, arrival]): [string, number][] => {
     const isWaiting = arrival.end?.phase === "ok" && !effects.has(job);
     const [fromNs, toNs] = [plannedNs(arrival), acks.get(job) ?? (isWaiting ? endOfRoundNs(index) : undefined)];
-    return fromNs === undefined || toNs === undefined ? [] : toNs - fromNs;
+    return fromNs === undefined || toNs === undefined ? [] : [[job, toNs - fromNs]];
   });
+  return new Map(responses);
 }
 
 function serviceOf({ deliver, acks }: JobExecution): number[] {

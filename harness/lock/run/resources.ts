@@ -11,6 +11,7 @@ import { unlessAborted } from "../../core/waiting.ts";
 import { keyPrefixOf } from "../../redis/leftover-keys.ts";
 import { hasReplicas, withGentleReset } from "../long-run/gentle-reset.ts";
 import { StandingWorkers } from "../long-run/standing-workers.ts";
+import { peakPerMinute } from "../plan/stages.ts";
 import type { RemoteHosts } from "../remote/hosts.ts";
 import { runsAllArmsTogether } from "./planned-rounds.ts";
 import { type RunServers, type RunServersOptions, startRunServers } from "./run-servers.ts";
@@ -117,6 +118,9 @@ export function canRunRoundsConcurrently(plan: LockPlan): boolean {
   const { load, workers, rounds } = plan;
   // Any number of workers is light if all arms share them, because only one set of workers then runs.
   const hasFewWorkers = workers <= LIGHT_LOAD.workers || runsAllArmsTogether(plan);
-  const isLight = load.kind === "open" && load.perMinute <= LIGHT_LOAD.perMinute && hasFewWorkers;
+  const isLight =
+    load.kind === "open" &&
+    (load.stages ? peakPerMinute(load.stages) : load.perMinute) <= LIGHT_LOAD.perMinute &&
+    hasFewWorkers;
   return isLight && rounds.some(({ faults }) => faults.length > 0);
 }

@@ -52,8 +52,8 @@ export const suggestSweepForList = <Value>(
 ): OptionValueParser<Value> => ({
   ...type,
   parse(text) {
-    // A comma before three digits groups thousands.
-    if (!/,(?!\d{3}$)/.test(text)) return type.parse(text);
+    // A comma before three digits groups thousands, and one in parentheses separates parameters.
+    if (!/^[^(]*,(?!\d{3}$)/.test(text)) return type.parse(text);
     throw new UnitError(`it takes one value. To compare several, use --sweep ${flagName(of)}=${text}.`);
   },
 });

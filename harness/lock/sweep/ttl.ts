@@ -5,6 +5,7 @@ import { DEFAULT_SIZES, WORKER_PAUSE_MS } from "../../faults/profiles.ts";
 import type { SweepPoint } from "../../results/lock-schema.ts";
 import { adviseTtlForStepMs, adviseTtlMs, findShortestSafeTtlMs, roundTtlUpMs } from "../../results/ttl.ts";
 import type { LockOptionValues } from "../options.ts";
+import { countParallelKeys } from "../plan/keys.ts";
 
 const JOBS_A_STEP = 150;
 /**
@@ -23,7 +24,7 @@ export function chooseTtlSweepDefaults(
   longestJobMs: number,
   isRateChosen: boolean,
 ): { rate: string; duration: string; visibility: string } {
-  const slots = Math.min(workers * concurrency, keys === "per-job" ? Number.POSITIVE_INFINITY : keys);
+  const slots = Math.min(workers * concurrency, countParallelKeys(keys));
   const usualPerMinute = rate === "max" ? 1 : rate.perMinute;
   const fittingPerMinute = Math.min(
     (60_000 * SLOT_SHARE * slots) / longestJobMs,

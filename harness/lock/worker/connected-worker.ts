@@ -190,7 +190,7 @@ async function closeLock(lock: Lock, journal: Journal): Promise<void> {
 
 export function lockContextOf({ plan, arm, lockNodes, keyPrefix }: WorkerAssignment, clock: WallClock): LockContext {
   const { load, commandTimeoutMs } = plan;
-  const mayWait = load.kind === "max" && load.hotKeys !== undefined;
+  const mayWait = (load.kind === "max" ? load.hotKeys : load.retryAfterMs) !== undefined;
   return { nodes: lockNodes, options: arm.lock.options, keyPrefix, clock, commandTimeoutMs, mayWait };
 }
 

@@ -8,6 +8,7 @@ import type {
 } from "../../contracts/lock-adapter.ts";
 import type { Delivery, DeliveryGoneError } from "../../contracts/queue.ts";
 import { messageOf } from "../../core/errors.ts";
+import { randomStream } from "../../core/random-stream.ts";
 import { redactSecrets } from "../../core/secrets.ts";
 import { awaitWithTimeout } from "../../core/waiting.ts";
 import type { Triggers } from "../../faults/triggers.ts";
@@ -64,7 +65,7 @@ export async function executeDeliveredJob(delivery: Delivery, tools: JobExecutio
   const record: RecordStep = (entry) => journal.record(entry, of);
   record({ op: "deliver", phase: "ok", outcome: attempt > 1 ? "redelivered" : undefined });
 
-  const hold = await acquire(delivery, tools, record);
+  const hold = await acquire(delivery, tools, record, planRetries(delivery, tools));
   if (!hold) return;
   const leaseEndsAtNs = hold.invokedAtNs + assignment.plan.ttlMs * 1e6;
   const marker = assignment.arm.look && assignment.plan.usesDoneMarker ? delivery.doneMarker : undefined;
@@ -109,10 +110,24 @@ interface HeldLock {
   renewal?: { stop(): void };
 }
 
+/** Returns the pause before a refused worker asks again, in ms. Undefined: it gives the job up. */
+type NextRetry = () => number | undefined;
+
+/** If the plan has retries, they last until the queue may deliver the job to another worker. */
+function planRetries({ job, attempt }: Delivery, { assignment, journal, ending }: JobExecutionContext): NextRetry {
+  const { load, seed, visibilityMs } = assignment.plan;
+  const retryAfterMs = load.kind === "open" ? load.retryAfterMs : undefined;
+  if (retryAfterMs === undefined) return () => undefined;
+  const pauses = randomStream(seed, "retries", job, attempt);
+  const giveUpAtNs = journal.now() + visibilityMs * 1e6;
+  return () => (journal.now() < giveUpAtNs && !ending.aborted ? retryAfterMs * (0.5 + pauses.float()) : undefined);
+}
+
 async function acquire(
   delivery: Delivery,
   tools: JobExecutionContext,
   record: RecordStep,
+  nextRetry: NextRetry,
 ): Promise<HeldLock | undefined> {
   const { assignment, lock, journal, clock, triggers, ending: signal } = tools;
   // Journal the call before sending the command, so that a kill cannot hide it. The await lets concurrent jobs share
@@ -147,6 +162,11 @@ async function acquire(
     const { reason } = outcome;
     const detail = { tookNs, reason: reason ? redactSecrets(reason) : undefined };
     record({ atNs, op: "acquire", phase: "fail", outcome: "refused", detail });
+    const pauseMs = reason === "done" ? undefined : nextRetry();
+    if (pauseMs !== undefined) {
+      await sleep(pauseMs);
+      return await acquire(delivery, tools, record, nextRetry);
+    }
     await skip(reason === "done" ? "done" : "refused", delivery, tools, record);
     return undefined;
   }

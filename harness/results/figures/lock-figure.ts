@@ -42,6 +42,7 @@ export type Condition =
   | "pause"
   | "failover"
   | "crash"
+  | "burst"
   | "no faults"
   | "counted commands";
 
@@ -99,6 +100,8 @@ export interface OfLock {
   isOnScreen?(from: LockMeasurements): boolean;
   /** The tables of closed loops and sweeps that show the figure. A latency lists its percentiles there. */
   tables?: Partial<Record<LoadTable, true | readonly PercentileName[]>>;
+  /** True if each stage of a load has this latency, and must keep a limit on it. */
+  isPerStage?: boolean;
   /** True if even a complete run may lack this figure, so that a comparison can pass without it. */
   isOptional?: boolean;
   /** True if a single event determines the figure, so that only a drastic change fails a comparison. */

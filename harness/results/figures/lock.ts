@@ -373,7 +373,11 @@ export const lockFigures = {
     tables: { "hot keys": true },
     read: ({ lock }) => lock?.hotKeys?.shareOfCeiling,
   },
-  acquireInRounds: { ...callInRounds("acquire"), tables: { max: ["p50", "p99"], jobs: ["p50", "p99"] } },
+  acquireInRounds: {
+    ...callInRounds("acquire"),
+    isPerStage: true,
+    tables: { max: ["p50", "p99"], jobs: ["p50", "p99"] },
+  },
   releaseInRounds: callInRounds("release"),
   failedCallsInRounds,
   pauseInRounds: {
@@ -393,6 +397,7 @@ export const lockFigures = {
     label: "Response",
     compared: ["p50", "p90", "p99"],
     tables: { jobs: ["p50", "p99"], faults: ["p50"] },
+    isPerStage: true,
     read: ({ arm }) => arm.response,
   },
   service: {
@@ -412,6 +417,19 @@ export const lockFigures = {
     tables: { jobs: true },
     read: ({ arm: { backlog } }) => (backlog?.arrived ? Math.max(0, backlog.grewBy) / backlog.arrived : undefined),
   },
+  drain: {
+    ...ofJobs,
+    type: "value",
+    name: "drain",
+    label: "Time to drain a burst",
+    unit: "ms",
+    needs: ["burst"],
+    isExtreme: true,
+    read({ arm: { stages = [] } }) {
+      const drainsMs = stages.flatMap(({ drainMs }) => drainMs ?? []);
+      return drainsMs.length === 0 ? undefined : Math.max(...drainsMs);
+    },
+  },
   grant: {
     type: "latency",
     name: "grant",
@@ -421,6 +439,7 @@ export const lockFigures = {
     // The median is not compared, because it would favor an unfair lock.
     compared: ["p99"],
     tables: { "hot keys": ["p50", "p99"], jobs: ["p50", "p99"], faults: ["max"] },
+    isPerStage: true,
     read: readWaits,
     isOnScreen: ({ result }) => (result.config.keys ?? "per-job") !== "per-job",
   },

@@ -87,7 +87,7 @@ async function steps(
     triggers: createTriggers(() => {}),
     breach: ({ message }) => log.push(`! ${message}`),
     assignment: {
-      plan: { ttlMs: 1_000, visibilityMs: 60_000, ack: "inside", onSkip: "leave", ...situation.plan },
+      plan: { ttlMs: 1_000, visibilityMs: 60_000, ack: "inside", onSkip: "leave", load: {}, ...situation.plan },
       arm: { lock: { name: "my-lock", path: "/my-lock.ts", options: {} }, look: situation.look ?? true },
       worker: 1,
       incarnation: 1,
@@ -130,6 +130,13 @@ const releasedDone = ["release invoke", "| written", "> release done", "release 
 
 test("a worker acquires, checks for redelivery, works, acknowledges and releases, and logs the acquire, side effect and release before sending them", async () => {
   expect(await steps({})).toEqual([...granted, ...looked, ...effect, "ack invoke", "ack ok", ...releasedDone]);
+});
+
+test("with retries, a refused worker asks again until the visibility timeout, and then leaves the job", async () => {
+  const plan = { visibilityMs: 8, seed: 1, load: { kind: "open", retryAfterMs: 1 } };
+  const log = await steps({ grant: { outcome: "refused" }, plan });
+  expect(log.filter((step) => step === "> acquire")).toHaveLength(3);
+  expect(log.filter((step) => step.startsWith("skip"))).toEqual(["skip info refused"]);
 });
 
 test("a worker records the acquire calls of simultaneous jobs in its event journal before it sends the first one", async () => {
