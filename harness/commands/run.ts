@@ -50,6 +50,8 @@ interface RunOptions<Kind extends Result["kind"]> {
   request: RunRequest;
   io: CommandIo;
   /** The run's start time. Default: now. A merged result uses the start of its earliest shard. */
+  /** Gets each result that is stored after the first, without its secrets. */
+  onStore?: ((result: ResultOf<Kind>) => void) | undefined;
   startedAt?: Date;
   /** The folder in which to store the run. Default: a new one in `request.outFolder`. */
   folder?: RunFolder | undefined;
@@ -279,6 +281,7 @@ export class Run<Kind extends Result["kind"]> {
 
   /** Stores a result. A storage error is deferred, so that the run can still generate its reports. */
   store(result: ResultOf<Kind>): void {
+    this.#options.onStore?.(redactSecretsIn(result));
     this.#storedAtMs = performance.now();
     try {
       this.folder.writeResult(result);

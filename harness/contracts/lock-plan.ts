@@ -139,7 +139,7 @@ const planWithoutTrials = z.object({
     z.object({
       kind: z.literal("open"),
       perMinute: z.number().positive(),
-      arrivals: z.enum(["poisson", "constant"]),
+      arrivals: z.enum(["poisson", "constant", "recorded"]),
       keys: z.union([z.literal("per-job"), z.int().positive()]),
       /** The keys follow a Zipf distribution with this exponent. Absent: all are equally likely. */
       zipfExponent: z.number().positive().optional(),

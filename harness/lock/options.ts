@@ -2,6 +2,7 @@ import {
   durationParser,
   flag,
   flagName,
+  hostPortParser,
   httpUrlParser,
   integerParser,
   isSetByUser,
@@ -27,6 +28,7 @@ import { OPTIONAL_LOCK_TESTS } from "../results/lock-tests.ts";
 import { assertionParser } from "./assertions/assertion.ts";
 import { type JobTimeOption, longestJobMs, parseJobTime } from "./plan/job-time.ts";
 import { countParallelKeys, formatKeys, isZipf, parseKeys } from "./plan/keys.ts";
+import { parseArrivals } from "./plan/recording.ts";
 import { findStages, parseRateOption } from "./plan/stages.ts";
 import { MAX_CONCURRENCY, MAX_WORKERS, suggestSweepForList, sweepOptionType } from "./sweep/option.ts";
 
@@ -39,6 +41,14 @@ const hosts = "Other hosts";
 
 const jobTime: OptionValueParser<JobTimeOption> = { argument: "DISTRIBUTION", parse: parseJobTime };
 
+const listenAddress: OptionValueParser<{ host: string; port: number }> = {
+  argument: "[HOST:]PORT",
+  parse: (written) =>
+    written.includes(":")
+      ? hostPortParser.parse(written)
+      : { host: "127.0.0.1", port: integerParser({ min: 0, max: 65_535 }).parse(written) },
+};
+
 /** The size of a fault in ms. It may be 0. */
 const faultSize = (options: { signed?: boolean } = {}): OptionValueParser<number> => ({
   argument: "DURATION",
@@ -46,7 +56,7 @@ const faultSize = (options: { signed?: boolean } = {}): OptionValueParser<number
 });
 
 const DEFAULT_DURATION_MS = 15_000;
-const LONGEST_RUN_MS = 366 * 86_400_000;
+export const LONGEST_RUN_MS = 366 * 86_400_000;
 
 export const HOT_KEY_DEFAULTS = { holdMs: 2, retryAfterMs: 10 } as const;
 
@@ -109,9 +119,10 @@ export const lockOptions = {
   }),
   arrivals: option({
     group: load,
-    type: oneOf("poisson", "constant"),
+    type: { argument: "ARRIVALS", parse: parseArrivals },
     default: "poisson",
-    summary: "Jobs arrive at random times (poisson) or at equal intervals (constant)",
+    examples: ["constant", "'recorded(jobs.csv)'"],
+    summary: "Jobs arrive at random times (poisson), at equal intervals (constant), or as in a log of jobs",
   }),
   keys: option({
     group: load,
@@ -373,6 +384,12 @@ export const lockOptions = {
   }),
   redisBin: redisBinOption(servers),
 
+  metricsPort: option({
+    group: load,
+    type: listenAddress,
+    examples: ["9464", "0.0.0.0:9464"],
+    summary: "Serve the figures to Prometheus, on loopback unless you name an address. 0: any free port",
+  }),
   seed: option({ group: load, type: seedParser, whenAbsent: "random", summary: "Random seed for the plan" }),
 } as const;
 
@@ -430,6 +447,8 @@ const rules: readonly Rule[] = [
       `${other} measures only performance, without faults: remove either --${flagName(size)} or ${other}.`
     );
   },
+  ({ sweep, metricsPort }) =>
+    sweep && metricsPort ? "--metrics-port follows one run, and --sweep makes many: remove one of them." : undefined,
   ({ sweep, remoteWorkers }) =>
     sweep && remoteWorkers > 0 ? "--sweep starts new workers for each step: remove --remote-workers." : undefined,
   ({ sweep, rate }) =>

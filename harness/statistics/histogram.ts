@@ -53,6 +53,27 @@ export function latencyAtPercentiles(
   );
 }
 
+/** How many values are at most each of these bounds, and the sum of all values. */
+export function countUpTo(
+  { hdr }: Pick<LatencySummary, "hdr">,
+  boundsNs: readonly number[],
+): { counts: number[]; sumNs: number } {
+  return withDecoded(hdr, (histogram) => {
+    const total = histogram.totalCount;
+    // The WebAssembly histogram cannot list its buckets, so each count is found by bisecting the ranks.
+    const counts = boundsNs.map((boundNs) => {
+      let [low, high] = [0, total];
+      while (low < high) {
+        const rank = Math.ceil((low + high) / 2);
+        if (histogram.getValueAtPercentile((100 * (rank - 0.5)) / total) <= boundNs) low = rank;
+        else high = rank - 1;
+      }
+      return low;
+    });
+    return { counts, sumNs: histogram.mean * total };
+  });
+}
+
 function clamp(valueNs: number): number {
   return Math.min(HISTOGRAM_RANGE.highestNs, Math.max(0, Math.round(valueNs)));
 }

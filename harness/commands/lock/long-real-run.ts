@@ -320,13 +320,15 @@ class LongRealRun {
     const { request, totals } = this;
     // Reading a journal of `--rate max` would take processor time from what it measures.
     const isTimed = request.plan.load.kind === "max";
+    const live = isTimed ? undefined : this.follower.read();
+    request.metrics?.showFaults(live?.faults ?? []);
     this.io.progress.update({
       phase: this.activity,
       done: `round ${formatNumber(Math.min(totals.done + 1, totals.planned))} of ${formatNumber(totals.planned)}`,
       elapsedMs: performance.now() - this.startedMs,
       totalMs: this.totalMs,
       figures: [
-        ...(isTimed ? [] : describeLiveFigures(request.plan, this.follower.read())),
+        ...(live ? describeLiveFigures(request.plan, live) : []),
         ...describeLiveMemory(request.plan, this.memory),
       ],
     });

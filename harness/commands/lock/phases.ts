@@ -13,6 +13,7 @@ import { isOnRoundTimings } from "../../lock/assertions/assertion.ts";
 import { type BenchmarkName, type BenchmarkResults, runBenchmarks } from "../../lock/benchmark/run-benchmarks.ts";
 import type { RemoteHosts } from "../../lock/remote/hosts.ts";
 import { generateJoinToken } from "../../lock/remote/wire.ts";
+import type { MetricsServer } from "../../lock/run/prometheus.ts";
 import { planInconclusiveTrialRetries } from "../../lock/run/repeat-trials.ts";
 import { canRunRoundsConcurrently, type RunResources, startServersAndWorkerPool } from "../../lock/run/resources.ts";
 import { runRounds } from "../../lock/run/run.ts";
@@ -38,6 +39,8 @@ export interface RealRunRequest {
   sweep?: PlannedSweep | undefined;
   /** The latency and throughput benchmarks to run after the fault tests. */
   benchmarks?: readonly BenchmarkName[];
+  /** Present with `--metrics-port`, once the run has begun. */
+  metrics?: MetricsServer | undefined;
   /** The limits of `--assert`. */
   assertions?: readonly LockAssertion[];
   /** The locks whose costs, leaks or waiters are measured in virtual time. */
@@ -112,6 +115,7 @@ export async function runRoundsAndBenchmarks(request: RealRunRequest, options: P
   const shown = showLockProgress(plan, io.progress, {
     folder: folder.path,
     hasBenchmarks: benchmarks.length > 0,
+    metrics: request.metrics,
     isConcurrent,
   });
 

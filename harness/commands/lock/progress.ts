@@ -4,6 +4,7 @@ import { isPerformanceOnly } from "../../contracts/lock-plan.ts";
 import { expectedBenchmarksMs } from "../../lock/benchmark/phase.ts";
 import { JournalFollower } from "../../lock/run/live-figures.ts";
 import { orderArmRounds, type PlannedArmRound } from "../../lock/run/planned-rounds.ts";
+import type { MetricsServer } from "../../lock/run/prometheus.ts";
 import type { LockRunProgress } from "../../lock/run/run.ts";
 import { sum } from "../../statistics/sums.ts";
 import type { ProgressDisplay, ProgressState } from "../terminal.ts";
@@ -21,11 +22,18 @@ export interface LockProgressLine {
   end(): void;
 }
 
+interface ProgressOptions {
+  folder: string;
+  hasBenchmarks: boolean;
+  isConcurrent: boolean;
+  metrics?: MetricsServer | undefined;
+}
+
 /** Shows the progress line of a lock run. Rounds and trials run concurrently, so it shows the share that has ended. */
 export function showLockProgress(
   plan: LockPlan,
   progress: ProgressDisplay,
-  { folder, hasBenchmarks, isConcurrent }: { folder: string; hasBenchmarks: boolean; isConcurrent: boolean },
+  { folder, hasBenchmarks, isConcurrent, metrics }: ProgressOptions,
 ): LockProgressLine {
   const startedMs = performance.now();
   const plannedRounds = orderArmRounds(plan, isConcurrent);
@@ -42,6 +50,9 @@ export function showLockProgress(
   follower?.follow(folder, plan);
 
   function describeStep(): Pick<ProgressState, "phase" | "done" | "figures"> {
+    const isRunning = benchmark === undefined && hasBegun && rounds.done < rounds.total;
+    const live = isRunning ? follower?.read() : undefined;
+    metrics?.showFaults(live?.faults ?? []);
     if (benchmark !== undefined) return { phase: benchmark };
     if (!hasBegun)
       return { phase: isWarmedUp ? "starting and warming up the workers" : "starting servers and workers" };
@@ -49,7 +60,7 @@ export function showLockProgress(
     return {
       phase: "running workers",
       done: `${Math.floor((100 * rounds.done) / rounds.total)}% done`,
-      figures: follower && describeLiveFigures(plan, follower.read()),
+      figures: live && describeLiveFigures(plan, live),
     };
   }
 

@@ -24,6 +24,8 @@ import {
   fitsInRound,
   type LongRunPlan,
   refuseOversizedParts,
+  refuseOversizedRecording,
+  SHORTEST_PART_MS,
 } from "../../lock/long-run/split.ts";
 import { planFailureTrials } from "../../lock/matrix/cell-plan.ts";
 import type { MatrixLock } from "../../lock/matrix/cells.ts";
@@ -43,6 +45,7 @@ import { type JobTimeOption, longestJobMs, parseRecordedJobTimesMs } from "../..
 import { formatKeys } from "../../lock/plan/keys.ts";
 import { defaultClaimIntervalMs, type LockExperiment, makeLockPlan } from "../../lock/plan/make-lock-plan.ts";
 import { NO_DONE_CHECK_BASELINE, withPlainHandler } from "../../lock/plan/plain-handler.ts";
+import type { RecordedRound, Recording } from "../../lock/plan/recording.ts";
 import { findStages, fitRoundsToStages } from "../../lock/plan/stages.ts";
 import { refuseFaultsInRateSweep } from "../../lock/sweep/latency.ts";
 import { type PlannedSweep, shortestRoundMs } from "../../lock/sweep/steps.ts";
@@ -88,6 +91,8 @@ export interface LockRequest extends ResolvedCommandOptions, RealRunRequest {
   parts?: LongRunPlan | undefined;
   /** True: a long run stops at its first failure. */
   bail?: boolean;
+  /** Where the figures are served to Prometheus. */
+  metricsAddress?: { host: string; port: number } | undefined;
   /** Every test of every lock, with the reason if it is skipped. */
   tests: readonly LockTest[];
   /** The locks to search for defects in virtual time, in addition to running the planned jobs. */
@@ -114,17 +119,21 @@ type LockOptions = ResolvedOptions<typeof lockOptionTable>;
  * @throws UsageError or UnavailableError
  */
 export async function makeLockRequest(given: LockOptions, context: CommandRequestContext): Promise<LockRequest> {
-  const { options, adjustments } = completeLockOptions(given, context);
+  const recorded = await loadRecordedJobs(given, context);
+  const { options, adjustments } = completeLockOptions(recorded?.options ?? given, context);
   const { values, origins } = options;
   const seed = values.seed ?? randomInt(2 ** 32);
   const { plan, parts, sweep, tests, locks } = await planRun(options, context, {
     seed,
     choosesTtl: isTtlSearch(given.values),
+    recording: recorded?.recording,
   });
   refuseEncrypted(plan, values.redis);
   refuseBesideBridge(plan, values);
   if (values.virtual) assertPlanCanBeSimulated(plan);
-  const request = await resolveCommandOptions("lock", lockOptionTable, options, context, { seed });
+  // The command for a rerun omits the options that follow from a recording.
+  const typed = { ...options, origins: given.origins };
+  const request = await resolveCommandOptions("lock", lockOptionTable, typed, context, { seed });
   const { remoteWorkers, joinHost: host, joinPort: port, joinToken: token } = values;
   if (values.toxiproxy !== undefined) {
     refuseOnToxiproxy(plan, { nodes: shapeOf(values).nodes, externalServers: values.redis });
@@ -139,6 +148,7 @@ export async function makeLockRequest(given: LockOptions, context: CommandReques
     config: { ...request.config, ...decidedValues(plan), faults: faultTexts(values) },
     virtual: values.virtual,
     bail: values.bail,
+    metricsAddress: values.metricsPort,
     parts,
     sweep,
     tests,
@@ -155,6 +165,7 @@ export async function makeLockRequest(given: LockOptions, context: CommandReques
       .map((lock) => ({ lock, countsCosts, testsLeaks: includesTest(tests, "leaks", lock.name) }))
       .filter(({ testsLeaks }) => countsCosts || testsLeaks || (!sweep && findHotKeys(plan))),
     adjustments: [
+      ...(recorded ? [recorded.note] : []),
       ...adjustments,
       ...listUnprovableAssertions({ values, plan }),
       ...locks.flatMap(({ name, suppliedClient }) =>
@@ -168,6 +179,14 @@ export async function makeLockRequest(given: LockOptions, context: CommandReques
     runtime: values.runtime,
     remote: remoteWorkers === 0 ? undefined : { workers: remoteWorkers, host, port, token, cwd: context.cwd },
   };
+}
+
+/** The CSV library is loaded only for a run that needs it. */
+async function loadRecordedJobs(given: LockOptions, context: CommandRequestContext) {
+  const { arrivals } = given.values;
+  if (typeof arrivals === "string") return undefined;
+  const { applyRecordedJobs } = await import("./recorded-jobs.ts");
+  return applyRecordedJobs(given, arrivals.file, baseFolderOfOption(given.origins.arrivals, context));
 }
 
 /**
@@ -250,16 +269,20 @@ const BULLMQ_CATCH_UP_MS = 500;
 async function planRun(
   options: LockOptions,
   context: CommandRequestContext,
-  { seed, choosesTtl }: { seed: number; choosesTtl: boolean },
+  { seed, choosesTtl, recording }: { seed: number; choosesTtl: boolean; recording: Recording | undefined },
 ): Promise<Pick<LockRequest, "plan" | "parts" | "sweep" | "tests"> & { locks: MatrixLock[] }> {
   const { values, origins } = options;
   const folderOf = (key: keyof typeof lockOptionTable) => baseFolderOfOption(origins[key], context);
   const shape = shapeOf(values);
-  const faultContextFor = ({ workers, jitter, pause, clockOffset }: LockOptionValues, parts: number): PlanContext => ({
+  const faultContextFor = (
+    { workers, jitter, pause, clockOffset }: LockOptionValues,
+    parts: number,
+    roundMs?: number,
+  ): PlanContext => ({
     faults: faultRegistry,
     topology: shape.topology,
     counts: { nodes: shape.nodes, workers, sentinels: shape.sentinels },
-    roundMs: Math.floor(values.duration / parts / countRoundsOfPart(values, parts)),
+    roundMs: roundMs ?? Math.floor(values.duration / parts / countRoundsOfPart(values, parts)),
     rounds: countRoundsOfPart(values, parts),
     refusesHarmfulFaults: values.redis.length > 0 && !values.allowFaultsOnExternal,
     hasBridgedLock: values.lock.some((text) => isNonJavaScriptLock(findWorkload("lock", text, folderOf("lock")))),
@@ -271,7 +294,7 @@ async function planRun(
   // Parse the faults and job times before loading the user's modules, which is slow, so that an invalid value is
   // reported quickly.
   const hasChosenRounds = isSetByUser(origins.rounds);
-  const jobTime = readJobTime(values.jobTime, folderOf("jobTime"));
+  const jobTime = recording?.jobTime ?? readJobTime(values.jobTime, folderOf("jobTime"));
   let count = countLongRunParts(values, { hasChosenRounds, longestJobMs: longestJobMs(jobTime) });
   const fits = (faultContext: PlanContext) =>
     tryOr(() => fitsInRound(resolveFaults(faultContext), faultContext), false);
@@ -279,9 +302,17 @@ async function planRun(
   while (count > 1 && !findStages(values.rate) && !fits(faultContextFor(values, count)))
     count = Math.floor(count * 0.8);
   const faults = resolveFaults(faultContextFor(values, count));
+  const fittingMs = Math.floor(values.duration / count);
+  const recordedParts = recording?.cut(count, {
+    slots: values.workers * values.concurrency,
+    shortestMs: fits(faultContextFor(values, count, SHORTEST_PART_MS)) ? SHORTEST_PART_MS : fittingMs,
+  });
+  count = recordedParts?.length ?? count;
   if (values.sweep?.of === "rate") refuseFaultsInRateSweep(faults);
-  for (const value of values.sweep?.values ?? [undefined])
-    refuseOversizedParts(optionsForSweepStep(values, value), count, hasChosenRounds);
+  if (recordedParts) refuseOversizedRecording(values, recordedParts);
+  else
+    for (const value of values.sweep?.values ?? [undefined])
+      refuseOversizedParts(optionsForSweepStep(values, value), count, hasChosenRounds);
   const { locks, job, queue, ack } = await loadWorkloads(options, shape, folderOf, choosesTtl);
   const lockInQueue = locks.some(({ found }) => queueRequiredByLock(found) !== undefined);
   if (lockInQueue && values.sweep?.of === "ttl")
@@ -292,13 +323,18 @@ async function planRun(
   const usesDoneMarker = (ack !== values.ack && !lockInQueue) || undefined;
   const checks = await resolveCustomCheckFiles(values.check, folderOf("check"));
   /** The experiment for the options of the whole run, or for those of one step of a sweep. */
-  const experimentFor = (step: LockOptionValues): LockExperiment => ({
+  const experimentFor = (step: LockOptionValues, recorded?: RecordedRound): LockExperiment => ({
+    recordedJobs: recorded?.listJobs(),
     values: { ...step, rounds: countRoundsOfPart(step, count) },
     seed,
     ack,
     usesDoneMarker,
     queue: Object.keys(queue.options).length === 0 ? queue.ref : { ...queue.ref, options: queue.options },
-    job: { ...job.ref, time: readJobTime(step.jobTime, folderOf("jobTime")), idempotent: job.idempotent || undefined },
+    job: {
+      ...job.ref,
+      time: recording?.jobTime ?? readJobTime(step.jobTime, folderOf("jobTime")),
+      idempotent: job.idempotent || undefined,
+    },
     locks: locks.map(({ found, changedDefaults }) => ({
       ...found.ref,
       options: found.options,
@@ -310,13 +346,13 @@ async function planRun(
     checks,
     control: noLockBaselineModule(),
     faults: resolveFaults({
-      ...faultContextFor(step, count),
+      ...faultContextFor(step, count, recorded?.roundMs),
       catchUpMs: usesDoneMarker ? BULLMQ_CATCH_UP_MS : 0,
     }),
-    faultContext: faultContextFor(step, count),
+    faultContext: faultContextFor(step, count, recorded?.roundMs),
     hasOneBaseline: count > 1 && !values.virtual,
   });
-  const experiment = experimentFor(values);
+  const experiment = experimentFor(values, recordedParts?.[0]);
   const rounds = makeLockPlan(experiment);
   const tried = locks.map(matrixLockOf);
   const tests = listLockTests({ values, plan: rounds, locks: tried, isSplit: count > 1 });
@@ -324,7 +360,10 @@ async function planRun(
     const sweep = planSweep(options, rounds, { experimentFor, choosesTtl });
     return { plan: sweep.planOf(sweep.first), sweep, tests, locks: tried };
   }
-  const parts = count === 1 ? undefined : { count, planOf: (part: number) => planPart(experiment, part) };
+  // A real run may need more parts than planned, to make up for those that it set aside.
+  const planOf = (part: number): LockPlan =>
+    planPart(recordedParts ? experimentFor(values, recordedParts[(part - 1) % count]) : experiment, part);
+  const parts = count === 1 ? undefined : { count, planOf };
   const plan = includesTest(tests, "plain-handler") ? withPlainHandler(rounds) : rounds;
   if (!includesTest(tests, "trials")) return { plan, parts, tests, locks: tried };
   const toPlan = {

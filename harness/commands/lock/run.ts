@@ -10,8 +10,23 @@ import { runLockInVirtualTime } from "./virtual-run.ts";
 
 /** Runs `harness lock` and stores the result. The caller generates the reports. */
 export async function recordLockRun(request: LockRequest, io: CommandIo): Promise<RecordedRun<LockResult>> {
+  if (!request.metricsAddress) return await recordAndJudge(request, io);
+  const { MetricsServer } = await import("../../lock/run/prometheus.ts");
+  const metrics = await MetricsServer.start(request.metricsAddress);
+  try {
+    io.progress.announce(`Metrics: ${metrics.url}`);
+    const recorded = await recordAndJudge({ ...request, metrics }, io);
+    await metrics.awaitScrape(io.signal);
+    return recorded;
+  } finally {
+    metrics.close();
+  }
+}
+
+async function recordAndJudge(request: LockRequest, io: CommandIo): Promise<RecordedRun<LockResult>> {
+  const onStore = request.metrics?.showResult.bind(request.metrics);
   const { sweep, assertions = [], uncontestedLocks = [], amend = (result) => result } = request;
-  return await recordRun({ kind: "lock", request, io }, async (run) => {
+  return await recordRun({ kind: "lock", request, io, onStore }, async (run) => {
     const measured = sweep ? await recordSweepRun(sweep, request, run, io) : amend(await record(request, run, io));
     // Sweeps and long real runs judge their limits as they go.
     const result = measured.assertions

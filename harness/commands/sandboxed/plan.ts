@@ -47,6 +47,7 @@ type KnownValues = OptionValues<typeof sandboxOptions> &
     agents?: RedisNodeAddress;
     toxiproxy?: URL;
     remoteWorkers?: number;
+    metricsPort?: object;
   };
 
 function namesUserFile({ options: { texts, origins }, context }: CommandCall): boolean {
@@ -204,6 +205,7 @@ function findNetworkNeed(
   if (name === "worker") return "harness worker";
   if (toxiproxy) return "--toxiproxy";
   if (remoteWorkers) return "--remote-workers";
+  if (values.metricsPort) return "--metrics-port";
   if (runtime === "docker") return "--runtime docker";
   return values.inspect || values.break ? "A debugger" : undefined;
 }

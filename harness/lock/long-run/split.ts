@@ -6,6 +6,7 @@ import { formatDurationMs, formatRate, MAX_DURATION_MS } from "../../core/config
 import { invalidOptionsError } from "../../core/errors.ts";
 import type { FaultPlan, PlanContext } from "../../faults/plan-language/fault-plan.ts";
 import type { LockOptionValues } from "../options.ts";
+import type { RecordedRound } from "../plan/recording.ts";
 import { findStages } from "../plan/stages.ts";
 
 export interface LongRunPlan {
@@ -19,7 +20,7 @@ const MAX_JOBS_IN_ONE_PART = 36_000;
 /** A real run of this length is split at any rate, so that it has a verdict and a report before it ends. */
 const LONG_REAL_RUN_MS = 120_000;
 /** The faults and the benchmarks need several seconds, even at a high rate. */
-const SHORTEST_PART_MS = 15_000;
+export const SHORTEST_PART_MS = 15_000;
 const JOBS_PER_SIMULATED_PART = 3_000;
 /** A real part takes a few more seconds to drain its queue. Longer parts waste less time, but a kill loses more. */
 const REAL_PART = { ms: 30_000, maxJobs: 5_000, minJobTimes: 5 } as const;
@@ -51,8 +52,8 @@ export function countLongRunParts(
 }
 
 /** A real part is one round, so that it is judged soon. */
-export const countRoundsOfPart = ({ virtual, rounds, rate }: LockOptionValues, parts: number): number =>
-  parts > 1 && (!virtual || findStages(rate)) ? 1 : rounds;
+export const countRoundsOfPart = ({ virtual, rounds, rate, arrivals }: LockOptionValues, parts: number): number =>
+  parts > 1 && (!virtual || findStages(rate) || typeof arrivals !== "string") ? 1 : rounds;
 
 /** Whether every fault ends within a round, and none would come sooner in the next round than its `every=` says. */
 export function fitsInRound({ specs }: FaultPlan, { roundMs }: PlanContext): boolean {
@@ -69,16 +70,29 @@ const BYTES_PER_EXECUTION = 8_000;
 /** Each job runs twice without a lock, besides once with each lock. */
 const BASELINES = 2;
 
+const countJudgeableJobs = ({ lock }: LockOptionValues): number =>
+  getHeapStatistics().heap_size_limit / BYTES_PER_EXECUTION / (lock.length + BASELINES);
+
+/** @throws UsageError if a part of a recording has too many jobs to be judged in Node's heap, or is too long */
+export function refuseOversizedRecording(values: LockOptionValues, parts: readonly RecordedRound[]): void {
+  const maxJobs = Math.floor(countJudgeableJobs(values) / countRoundsOfPart(values, parts.length));
+  if (parts.every(({ jobs, roundMs }) => jobs <= maxJobs && roundMs <= MAX_DURATION_MS)) return;
+  throw invalidOptionsError(
+    `The recording could not be cut into rounds of at most ${maxJobs} jobs and ${formatDurationMs(MAX_DURATION_MS)}. ` +
+      "It is cut only where no job waits, and never with --rounds. Use a shorter file, or raise --workers or --concurrency.",
+  );
+}
+
 /** @throws UsageError if one part is too long for a timer, or has too many jobs to be judged in Node's heap */
 export function refuseOversizedParts(values: LockOptionValues, parts: number, hasChosenRounds: boolean): void {
-  const { rate, duration, lock } = values;
+  const { rate, duration } = values;
   if (duration / parts > MAX_DURATION_MS)
     throw invalidOptionsError(
       `--duration ${formatDurationMs(duration)} is too long for a run that is not split into short rounds. ` +
         `Use at most ${formatDurationMs(MAX_DURATION_MS)}, or remove --rounds, --sweep and --remote-workers.`,
     );
   if (rate === "max") return;
-  const maxJobs = getHeapStatistics().heap_size_limit / BYTES_PER_EXECUTION / (lock.length + BASELINES);
+  const maxJobs = countJudgeableJobs(values);
   const maxPerMinute = (partMs: number): number => Math.floor((maxJobs * 60_000) / partMs);
   if (rate.perMinute <= maxPerMinute(duration / parts)) return;
   if (findStages(rate) && !hasChosenRounds)

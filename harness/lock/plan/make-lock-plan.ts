@@ -26,6 +26,7 @@ import { formatJobTime } from "./job-time.ts";
 import { countKeys, createKeyDrawer, isZipf, type KeysOption } from "./keys.ts";
 import { lockName } from "./lock-name.ts";
 import { jobHandlerKindOf, MAIN_BASELINE, NO_DONE_CHECK_BASELINE } from "./plain-handler.ts";
+import type { RecordedJob } from "./recording.ts";
 import { drawStageTimesUs, findStages, formatStage } from "./stages.ts";
 
 /** How often a worker looks for jobs that other workers have left, by default. */
@@ -45,6 +46,8 @@ export interface LockExperiment extends Pick<LockPlan, "seed" | "ack" | "usesDon
   hasOneBaseline?: boolean | undefined;
   /** The number of the first round, which is part of each job's name. Default: 1. */
   firstRound?: number | undefined;
+  /** The jobs of each round, if they come from a log. */
+  recordedJobs?: readonly RecordedJob[] | undefined;
   faults: FaultPlan;
   faultContext: PlanContext;
 }
@@ -67,7 +70,8 @@ export const planSettingsFromOptions = (values: LockExperiment["values"]) => ({
 /** Decides everything random in a lock experiment. The same experiment always gives the same plan. */
 export function makeLockPlan(experiment: LockExperiment): LockPlan {
   const { values, seed, ack, usesDoneMarker, queue, job, faultContext } = experiment;
-  const { rate, arrivals, keys } = values;
+  const { rate, keys } = values;
+  const arrivals = nameArrivals(values);
   const { topology, roundMs } = faultContext;
   const costOnly = rate === "max";
   const arms = planArms(experiment, values.control && !costOnly).filter(
@@ -81,7 +85,9 @@ export function makeLockPlan(experiment: LockExperiment): LockPlan {
       order,
       arrivals: costOnly
         ? []
-        : planJobArrivals({ ...load, perMinute: rate.perMinute }, (purpose) => randomStream(seed, purpose, round)),
+        : planJobArrivals({ ...load, perMinute: rate.perMinute, recordedJobs: experiment.recordedJobs }, (purpose) =>
+            randomStream(seed, purpose, round),
+          ),
       faults: expandFaults(experiment.faults, faultContext, (entry) => randomStream(seed, "faults", round, entry)),
     };
   });
@@ -135,12 +141,15 @@ const withQuickRedelivery = (
   },
 });
 
+const nameArrivals = ({ arrivals }: LockExperiment["values"]): ArrivalShape["arrivals"] =>
+  typeof arrivals === "string" ? arrivals : "recorded";
+
 function planOpenLoop(values: LockExperiment["values"], perMinute: number): LockPlan["load"] {
-  const { rate, arrivals, keys, retryAfter = HOT_KEY_DEFAULTS.retryAfterMs } = values;
+  const { rate, keys, retryAfter = HOT_KEY_DEFAULTS.retryAfterMs } = values;
   return {
     kind: "open",
     perMinute,
-    arrivals,
+    arrivals: nameArrivals(values),
     keys: countKeys(keys),
     zipfExponent: isZipf(keys) ? keys.exponent : undefined,
     stages: findStages(rate),
@@ -258,7 +267,8 @@ interface ArrivalShape {
   round: number;
   roundMs: number;
   perMinute: number;
-  arrivals: "poisson" | "constant";
+  arrivals: "poisson" | "constant" | "recorded";
+  recordedJobs?: readonly RecordedJob[] | undefined;
   /**
    * True to fix the number of Poisson arrivals, and randomize only their times. `harness matrix` keeps a random count,
    * because its stored runs must be reproducible from their seeds.
@@ -277,15 +287,19 @@ export function planJobArrivals(shape: ArrivalShape, streamOf: Streams): Planned
   const { round, keys } = shape;
   const drawDurationUs = jobTimeUs(shape.time, streamOf("durations"));
   const drawKey = keys === "per-job" ? undefined : createKeyDrawer(keys, streamOf("keys"));
-  const drawTimesUs = shape.hasFixedCount && shape.arrivals === "poisson" ? scatterTimesUs : arrivalTimesUs;
-  const timesUs = shape.stages
-    ? drawStageTimesUs(shape.stages, shape.arrivals, streamOf("arrivals"))
-    : drawTimesUs(shape, streamOf("arrivals"));
-  return timesUs.map((atUs, index) => {
+  return chooseTimesUs(shape, streamOf("arrivals")).map((atUs, index) => {
+    const recorded = shape.recordedJobs?.[index];
     const job = `r${round}-j${index + 1}`;
-    const key = lockName(drawKey ? `k${drawKey()}` : job);
-    return { job, key, atUs, durationUs: drawDurationUs() };
+    const key = lockName(drawKey ? `k${recorded?.key ?? drawKey()}` : job);
+    return { job, key, atUs, durationUs: recorded?.durationUs ?? drawDurationUs() };
   });
+}
+
+function chooseTimesUs(shape: ArrivalShape, random: RandomStream): number[] {
+  const { recordedJobs, stages, arrivals, hasFixedCount } = shape;
+  if (recordedJobs) return recordedJobs.map(({ atUs }) => atUs);
+  if (stages) return drawStageTimesUs(stages, arrivals === "poisson", random);
+  return hasFixedCount && arrivals === "poisson" ? scatterTimesUs(shape, random) : arrivalTimesUs(shape, random);
 }
 
 /** A Poisson process with a given count has uniform times. A fraction of a job is carried over to the next round. */
@@ -368,7 +382,8 @@ function describeHotKeys(plan: LockPlan): string {
 function describeOpenLoop(load: Extract<LockPlan["load"], { kind: "open" }>): string {
   const { perMinute, stages, arrivals, keys, zipfExponent, retryAfterMs } = load;
   const parts = [
-    stages?.map(formatStage).join(", ") ?? formatRate({ perMinute }),
+    stages?.map(formatStage).join(", ") ??
+      formatRate({ perMinute: arrivals === "recorded" ? Math.ceil(perMinute) : perMinute }),
     arrivals,
     keys === "per-job" ? "a key for each job" : formatCountWithNoun(keys, "key"),
     zipfExponent && `Zipf exponent ${zipfExponent}`,

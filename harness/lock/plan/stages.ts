@@ -97,17 +97,13 @@ export function fitRoundsToStages(
 }
 
 /** The arrival times of one round, in whole microseconds. A fraction of a job is carried over to the next stage. */
-export function drawStageTimesUs(
-  stages: readonly LoadStage[],
-  arrivals: "poisson" | "constant",
-  random: RandomStream,
-): number[] {
+export function drawStageTimesUs(stages: readonly LoadStage[], isRandom: boolean, random: RandomStream): number[] {
   return stages.flatMap((stage, index) => {
     const before = stages.slice(0, index);
     const jobsBefore = sum(before, countJobs);
     const length = Math.round(jobsBefore + countJobs(stage)) - Math.round(jobsBefore);
     const startMs = totalMs(before);
-    return Array.from({ length }, (_, job) => (arrivals === "poisson" ? random.float() : (job + 0.5) / length))
+    return Array.from({ length }, (_, job) => (isRandom ? random.float() : (job + 0.5) / length))
       .sort((a, b) => a - b)
       .map((share) => Math.floor(1_000 * (startMs + stage.durationMs * shareOfTime(stage, share))));
   });

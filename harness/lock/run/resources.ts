@@ -120,6 +120,7 @@ export function canRunRoundsConcurrently(plan: LockPlan): boolean {
   const hasFewWorkers = workers <= LIGHT_LOAD.workers || runsAllArmsTogether(plan);
   const isLight =
     load.kind === "open" &&
+    load.arrivals !== "recorded" &&
     (load.stages ? peakPerMinute(load.stages) : load.perMinute) <= LIGHT_LOAD.perMinute &&
     hasFewWorkers;
   return isLight && rounds.some(({ faults }) => faults.length > 0);

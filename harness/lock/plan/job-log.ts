@@ -1,0 +1,191 @@
+// Reads a log of jobs as people export it: CSV or JSON lines, with a time, and optionally a key and a duration.
+// Keys become numbers, so that no name from the log reaches a plan, a report or Redis.
+import { CsvError, parse } from "csv-parse/sync";
+import { parseDurationMs, UnitError } from "../../core/config/units.ts";
+import { tryParseJson } from "../../core/try-or.ts";
+
+/** The jobs in the order of the file, as one list for each column. A column that is not used is empty. */
+export interface JobLog {
+  timesMs: number[];
+  /** From 1, in the order in which the keys first appear. */
+  keys: number[];
+  durationsMs: number[];
+}
+
+/** The names of each column, in lower case and without punctuation. A unit may follow, as in `duration_ms`. */
+const COLUMN_NAMES = {
+  time: /^(?:time|timestamp|ts|at|date|datetime|offset|arrival|start|(?:arrived|created|enqueued|started)(?:at)?|(?:arrival|start)time)(us|ms|s|sec|seconds)?$/,
+  key: /^(?:key|lock|lockkey|lockname|resource)$/,
+  duration: /^(?:duration|elapsed|took|runtime|jobtime)(us|ms|s|sec|seconds)?$/,
+};
+export type ColumnRole = keyof typeof COLUMN_NAMES;
+
+interface Column {
+  /** The index in a CSV row, or the name of a JSON field. */
+  field: number | string;
+  unit?: string | undefined;
+}
+type Columns = Partial<Record<ColumnRole, Column | undefined>>;
+type Row = Readonly<Record<number | string, unknown>>;
+
+/**
+ * @param roles the columns to read
+ * @throws UnitError that names the line and the cause
+ */
+export function parseJobLog(text: string, roles: readonly ColumnRole[]): JobLog {
+  const reader = new RowReader(roles);
+  if (/^\s*\[/.test(text))
+    throw new UnitError("it is a JSON array. Write one job on each line: jq -c '.[]' does that.");
+  if (/^\s*\{/.test(text)) readJsonLines(text, reader);
+  else readCsv(text, reader);
+  if (reader.log.timesMs.length < 2) throw new UnitError("it needs at least two jobs.");
+  return reader.log;
+}
+
+function readJsonLines(text: string, reader: RowReader): void {
+  for (const [index, line] of text.split("\n").entries()) {
+    if (line.trim() === "") continue;
+    atLine(index + 1, () => {
+      const row = tryParseJson(line);
+      if (typeof row !== "object" || row === null) throw new UnitError("each line must be one JSON object.");
+      reader.columns ??= findColumns(Object.keys(row), reader.roles, Object.keys(row));
+      reader.add(row as Row);
+    });
+  }
+}
+
+function readCsv(text: string, reader: RowReader): void {
+  // Spreadsheets may name their separator in a first line.
+  const named = /^sep=(.)\n/.exec(text)?.[1];
+  const firstLine = /^(?!#).*\w.*/m.exec(text)?.[0].replace(/"[^"]*"/g, "") ?? "";
+  const delimiter = named ?? ["\t", ";", ",", "|"].find((one) => firstLine.includes(one)) ?? ",";
+  let width = 0;
+  function addRow(cells: string[]): void {
+    const isFirst = reader.columns === undefined;
+    const isHeader = isFirst && !/^\d/.test(cells[0]!) && !cells.some((cell) => /^\d{4}/.test(cell));
+    reader.columns ??= isHeader ? findColumns(cells, reader.roles) : assumeColumns(cells, reader.roles);
+    if (isFirst) width = cells.length;
+    if (cells.slice(width).some((cell) => cell !== ""))
+      throw new UnitError(`it has more than the ${width} columns of the first row. Quote values with "${delimiter}".`);
+    if (!isHeader) reader.add(cells as unknown as Row);
+  }
+  try {
+    parse(text, {
+      delimiter,
+      from_line: named ? 2 : 1,
+      comment: "#",
+      comment_no_infix: true,
+      trim: true,
+      relax_column_count: true,
+      relax_quotes: true,
+      skip_records_with_empty_values: true,
+      on_record(cells: string[], { lines }) {
+        atLine(lines, () => addRow(cells));
+        return null;
+      },
+    });
+  } catch (error) {
+    throw error instanceof CsvError ? new UnitError(`line ${error.lines}: a quote is misplaced or not closed.`) : error;
+  }
+}
+
+function atLine(line: number, read: () => void): void {
+  try {
+    read();
+  } catch (error) {
+    throw error instanceof UnitError ? new UnitError(`line ${line}: ${error.message}`) : error;
+  }
+}
+
+const OPTION_INSTEAD = { time: "", key: ", or pass --keys", duration: ", or pass --job-time" };
+
+function findColumns(
+  names: readonly string[],
+  roles: readonly ColumnRole[],
+  fields: readonly Column["field"][] = [...names.keys()],
+): Columns {
+  const plain = names.map((name) => name.toLowerCase().replace(/[^a-z0-9]/g, ""));
+  const hasUnknown = plain.some((name) => name && !Object.values(COLUMN_NAMES).some((known) => known.test(name)));
+  const entries = roles.map((role): [ColumnRole, Column | undefined] => {
+    const [index, other] = [...plain.keys()].filter((at) => COLUMN_NAMES[role].test(plain[at]!));
+    if (other !== undefined)
+      throw new UnitError(`both "${names[index!]}" and "${names[other]}" could be the ${role}. Rename one of them.`);
+    // One of the unknown columns may be the missing one, under another name.
+    if (index === undefined && (role === "time" || hasUnknown))
+      throw new UnitError(`no column is named "${role}". Rename that column${OPTION_INSTEAD[role]}.`);
+    if (index === undefined) return [role, undefined];
+    return [role, { field: fields[index]!, unit: COLUMN_NAMES[role].exec(plain[index]!)![1]?.replace(/^s.+/, "s") }];
+  });
+  return Object.fromEntries(entries);
+}
+
+/** Without a header, the columns are the time, the key and the duration. */
+function assumeColumns(cells: readonly string[], roles: readonly ColumnRole[]): Columns {
+  const count = cells.findLastIndex((cell) => cell !== "") + 1;
+  if (count > 3 || (count === 2 && /^[\d.,]+\s*(us|ms|s)?$/.test(cells[1]!)))
+    throw new UnitError("it is unclear what the columns are. Add a header, such as time,key,duration_ms.");
+  const present = (["time", "key", "duration"] as const).slice(0, count);
+  return Object.fromEntries(present.flatMap((role, field) => (roles.includes(role) ? [[role, { field }]] : [])));
+}
+
+const ISO_TIME = /^(\d{4}-\d\d-\d\d)[T ](\d\d:\d\d:\d\d)(?:[.,](\d+))?\s*(?:(Z|UTC)|([+-]\d\d):?(\d\d)?)?$/i;
+const PLAIN_NUMBER = /^\d+(?:[.,]\d+)?$/;
+/** Any Unix time since 1973 has at least this many seconds, so its size tells its unit. */
+const FIRST_EPOCH_S = 1e8;
+
+class RowReader {
+  readonly log: JobLog = { timesMs: [], keys: [], durationsMs: [] };
+  readonly roles: readonly ColumnRole[];
+  columns: Columns | undefined;
+  private readonly keyNumbers = new Map<string, number>();
+  private timeKind: string | undefined;
+
+  constructor(roles: readonly ColumnRole[]) {
+    this.roles = roles;
+  }
+
+  add(row: Row): void {
+    const { time, key, duration } = this.columns!;
+    const { log, keyNumbers } = this;
+    log.timesMs.push(this.readTimeMs(readCell(row, time!, "time"), time!.unit));
+    if (key) log.keys.push(keyNumbers.getOrInsert(readCell(row, key, "key"), keyNumbers.size + 1));
+    if (duration) log.durationsMs.push(readDurationMs(readCell(row, duration, "duration"), duration.unit, "duration"));
+  }
+
+  private readTimeMs(text: string, unit: string | undefined): number {
+    const [, date, time, fraction = "0", utc, hours, minutes = "00"] = ISO_TIME.exec(text) ?? [];
+    const dateMs = date ? Date.parse(`${date}T${time}${hours ? `${hours}:${minutes}` : "Z"}`) : Number.NaN;
+    if (!Number.isNaN(dateMs)) {
+      this.expectKind(utc || hours ? "a date with a time zone" : "a date without a time zone");
+      return dateMs + 1_000 * Number(`0.${fraction}`);
+    }
+    if (!/^\d+(?:[.,]\d+)?\s*[a-zµ]*$/.test(text))
+      throw new UnitError("the time is not valid. Write 2027-01-09T08:00:00.250Z, or a Unix time with all its digits.");
+    const number = Number(text.replace(",", "."));
+    const msPerUnit = [1e-6, 1e-3, 1, 1e3].find((factor) => number * factor >= 1e3 * FIRST_EPOCH_S);
+    this.expectKind(msPerUnit ? "a Unix time" : "an offset");
+    return msPerUnit ? number * msPerUnit : readDurationMs(text, unit, "time");
+  }
+
+  private expectKind(kind: string): void {
+    this.timeKind ??= kind;
+    if (kind !== this.timeKind)
+      throw new UnitError(`the time is ${kind}, but the first one is ${this.timeKind}. Use one form for all.`);
+  }
+}
+
+function readCell(row: Row, { field }: Column, role: ColumnRole): string {
+  const value = row[field] ?? "";
+  const text = typeof value === "object" ? JSON.stringify(value) : String(value).trim();
+  if (text === "") throw new UnitError(`the ${role} is missing. Add it, or remove the line.`);
+  return text;
+}
+
+function readDurationMs(text: string, unit: string | undefined, role: ColumnRole): number {
+  if (/^[1-9]\d{0,2},\d{3}(?!\d)/.test(text) && unit !== "s" && !/\d\s*s$/.test(text))
+    throw new UnitError(`"${text}" is ambiguous. Use a decimal point, and no thousands separator.`);
+  const isPlain = PLAIN_NUMBER.test(text);
+  if (isPlain && unit === undefined)
+    throw new UnitError(`the ${role} ${text} has no unit. Name its column ${role}_ms or ${role}_s.`);
+  return parseDurationMs(text.replace(",", ".") + (isPlain ? unit : ""));
+}
