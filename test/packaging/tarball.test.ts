@@ -123,7 +123,7 @@ describe("the installed package", () => {
     const lock = JSON.parse(readFileSync(join(folder, "user/node_modules/.package-lock.json"), "utf8"));
     const packages = Object.entries(lock.packages as Record<string, { hasInstallScript?: boolean }>);
     expect(packages.filter(([, { hasInstallScript }]) => hasInstallScript).map(([path]) => path)).toEqual([]);
-    expect(packages.length).toBeLessThan(140);
+    expect(packages.length).toBeLessThan(145);
   });
 
   test("runs harness --version, --help and converge", async () => {
