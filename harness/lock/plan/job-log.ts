@@ -59,6 +59,7 @@ function readCsv(text: string, reader: RowReader): void {
   const named = /^sep=(.)\n/.exec(text)?.[1];
   const firstLine = /^(?!#).*\w.*/m.exec(text)?.[0].replace(/"[^"]*"/g, "") ?? "";
   const delimiter = named ?? ["\t", ";", ",", "|"].find((one) => firstLine.includes(one)) ?? ",";
+  reader.mayGroupWithPoints = delimiter === ";";
   let width = 0;
   function addRow(cells: string[]): void {
     const isFirst = reader.columns === undefined;
@@ -129,7 +130,7 @@ function assumeColumns(cells: readonly string[], roles: readonly ColumnRole[]): 
 }
 
 const ISO_TIME = /^(\d{4}-\d\d-\d\d)[T ](\d\d:\d\d:\d\d)(?:[.,](\d+))?\s*(?:(Z|UTC)|([+-]\d\d):?(\d\d)?)?$/i;
-const PLAIN_NUMBER = /^\d+(?:[.,]\d+)?$/;
+const PLAIN_NUMBER = /^\d+(?:[.,]\d+)?(?:e[+-]?\d+)?$/i;
 /** Any Unix time since 1973 has at least this many seconds, so its size tells its unit. */
 const FIRST_EPOCH_S = 1e8;
 
@@ -137,6 +138,8 @@ class RowReader {
   readonly log: JobLog = { timesMs: [], keys: [], durationsMs: [] };
   readonly roles: readonly ColumnRole[];
   columns: Columns | undefined;
+  /** Spreadsheets separate with semicolons where 1.250 means 1250. */
+  mayGroupWithPoints = false;
   private readonly keyNumbers = new Map<string, number>();
   private timeKind: string | undefined;
 
@@ -149,7 +152,8 @@ class RowReader {
     const { log, keyNumbers } = this;
     log.timesMs.push(this.readTimeMs(readCell(row, time!, "time"), time!.unit));
     if (key) log.keys.push(keyNumbers.getOrInsert(readCell(row, key, "key"), keyNumbers.size + 1));
-    if (duration) log.durationsMs.push(readDurationMs(readCell(row, duration, "duration"), duration.unit, "duration"));
+    if (duration)
+      log.durationsMs.push(this.readDurationMs(readCell(row, duration, "duration"), duration.unit, "duration"));
   }
 
   private readTimeMs(text: string, unit: string | undefined): number {
@@ -164,7 +168,18 @@ class RowReader {
     const number = Number(text.replace(",", "."));
     const msPerUnit = [1e-6, 1e-3, 1, 1e3].find((factor) => number * factor >= 1e3 * FIRST_EPOCH_S);
     this.expectKind(msPerUnit ? "a Unix time" : "an offset");
-    return msPerUnit ? number * msPerUnit : readDurationMs(text, unit, "time");
+    return msPerUnit ? number * msPerUnit : this.readDurationMs(text, unit, "time");
+  }
+
+  private readDurationMs(text: string, unit: string | undefined, role: ColumnRole): number {
+    const [, mark] = /^[1-9]\d{0,2}([.,])\d{3}(?!\d)/.exec(text) ?? [];
+    const isInSeconds = unit === "s" || /\d\s*s$/.test(text);
+    if (!isInSeconds && (mark === "," || (mark === "." && this.mayGroupWithPoints)))
+      throw new UnitError(`"${text}" is ambiguous. Export it with commas between columns, and no thousands separator.`);
+    const isPlain = PLAIN_NUMBER.test(text);
+    if (isPlain && unit === undefined)
+      throw new UnitError(`the ${role} ${text} has no unit. Name its column ${role}_ms or ${role}_s.`);
+    return parseDurationMs(text.replace(",", ".") + (isPlain ? unit : ""));
   }
 
   private expectKind(kind: string): void {
@@ -179,13 +194,4 @@ function readCell(row: Row, { field }: Column, role: ColumnRole): string {
   const text = typeof value === "object" ? JSON.stringify(value) : String(value).trim();
   if (text === "") throw new UnitError(`the ${role} is missing. Add it, or remove the line.`);
   return text;
-}
-
-function readDurationMs(text: string, unit: string | undefined, role: ColumnRole): number {
-  if (/^[1-9]\d{0,2},\d{3}(?!\d)/.test(text) && unit !== "s" && !/\d\s*s$/.test(text))
-    throw new UnitError(`"${text}" is ambiguous. Use a decimal point, and no thousands separator.`);
-  const isPlain = PLAIN_NUMBER.test(text);
-  if (isPlain && unit === undefined)
-    throw new UnitError(`the ${role} ${text} has no unit. Name its column ${role}_ms or ${role}_s.`);
-  return parseDurationMs(text.replace(",", ".") + (isPlain ? unit : ""));
 }

@@ -21,7 +21,7 @@ test.each([
   "time,key,duration_ms\n2027-01-09T08:00:00Z,a,40\n2027-01-09T09:00:01.250+01:00,a,1.5\n",
   '\nKey;Duration (s);Timestamp;Note\n\n"a;b";0,0015;2027-01-09 08:00:01,25;x\n;;;\n"a;b";0,04;2027-01-09 08:00:00;\n',
   "1799481600\ta\t40ms\n1799481601.25\ta\t1.5ms",
-  "offset_ms,key,duration_us\n500,a,40000\n1750,a,1500",
+  "offset_ms,key,duration_us\n500,a,40000\n1750,a,1.5E+03",
   '{"ts":1799481600000,"key":7,"durationMs":40}\n\n{"ts":1799481601250,"key":7,"durationMs":1.5}\n',
 ])("each form of a log gives the same jobs: %j", (text) => {
   expect(cut(read(text), 1)[0].listJobs()).toEqual([
@@ -39,6 +39,7 @@ test.each([
   ["2027-01-09T08:00:00Z,a\n2027-01-09T08:00:01,a", "line 2: the time is a date without a time zone"],
   ["time,key,duration_ms\n1799481600,a,1,5", "more than the 3 columns"],
   ["time;duration_ms\n1799481600;1,500", "is ambiguous"],
+  ["time;duration_ms\n1799481600;1.500", "is ambiguous"],
   ["1799481600,40", "Add a header"],
   ['{"time":1799481600,"key":"a"}\n{"time":1799481601}', "line 2: the key is missing"],
   ["time,key\n", "at least two jobs"],
