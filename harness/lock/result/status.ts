@@ -128,7 +128,8 @@ function passedReason({ plan, arms, bounds }: RunStatusInput): string {
   if (isPerformanceOnly(plan)) {
     const tookLonger = arms.some(({ role, jobs }) => role === "control" && jobs.duplicated > 0);
     const why = ` Some jobs took longer than the visibility timeout of ${formatNanoseconds(plan.visibilityMs * 1e6)}. The queue delivered them again, and without a lock they ran twice.`;
-    return `No faults were injected, so this run measures only performance and says nothing about safety.${tookLonger ? why : ""}`;
+    const faults = plan.hasOnlyLatency ? "Only latency was added" : "No faults were injected";
+    return `${faults}, so this run measures only performance and says nothing about safety.${tookLonger ? why : ""}`;
   }
   const windows = Math.min(...bounds.map(({ faultWindows }) => faultWindows.n));
   return `No violation was found in ${formatCountWithNoun(windows, "fault window")} (periods with an active fault). \`harness explore\` tests hundreds of schedules in ten seconds.`;
