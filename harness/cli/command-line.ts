@@ -117,7 +117,12 @@ const TEST_COMMANDS = ["app", "bench", "converge", "explore", "lock", "matrix"];
 const ERROR_EXIT_CODES = [64, 69, 70];
 
 /** @param out the value of `--out`. Undefined if the options could not be parsed */
-async function noteFailedStart(exitCode: number, argv: readonly string[], out: unknown, startedAt: Date): Promise<void> {
+async function noteFailedStart(
+  exitCode: number,
+  argv: readonly string[],
+  out: unknown,
+  startedAt: Date,
+): Promise<void> {
   const [command = ""] = argv;
   if (!ERROR_EXIT_CODES.includes(exitCode) || !TEST_COMMANDS.includes(command) || argv.includes("--dry-run")) return;
   const { markFailedStart } = await import("../results/failed-start.ts");
