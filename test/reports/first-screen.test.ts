@@ -24,20 +24,23 @@ async function readScreen(...options) {
 test("a lock summary shows the requested load, attributes duplicates to each pause, and times post-pause bursts separately", async () => {
   const { rows, arms } = await readScreen(ROUNDS_ONLY, "--faults", "article");
   expect(rows).toMatchObject({ "Duplicate jobs": "0 of 100", "Jobs/min": "1,200" });
-  expect(Object.keys(rows).join()).not.toContain("Wait for the lock");
+  expect(Object.keys(rows).join()).not.toContain("Lock wait");
   const [literal, none, lock] = arms;
   expect(literal.jobs.duplicatesByCause["redis-pause"]).toBeGreaterThan(0);
   expect(none.jobs.duplicatesByCause["worker-stop"]).toBeGreaterThanOrEqual(5);
   // About 40 jobs arrive in a pause of 2 s.
   expect(lock.acquireInBursts.count).toBeGreaterThan(30);
   expect(lock.acquireOutsideFaults.count).toBeGreaterThan(30);
-  expect(lock.acquireInBursts.count + lock.acquireOutsideFaults.count).toBe(lock.acquire.count);
+  // The other calls asked for a key that a stopped worker held.
+  const others = lock.acquire.count - lock.acquireInBursts.count - lock.acquireOutsideFaults.count;
+  expect(others).toBeGreaterThan(0);
+  expect(others).toBeLessThanOrEqual(lock.jobs.skipped);
 });
 
 test("a lock summary shows reduced throughput and the lock wait time when workers contend for one key", async () => {
   const { rows } = await readScreen("--faults", "none", "--no-control", "--keys", "1", "--job-time", "100ms");
   expect(rows["Jobs/min"]).toMatch(/^[1-5]\d\d$/);
-  expect(Object.keys(rows).join()).toContain("Wait for the lock");
+  expect(Object.keys(rows).join()).toContain("Lock wait");
 });
 
 test("a lock summary lists the requested fault sizes and the acquire latency during pauses", async () => {
