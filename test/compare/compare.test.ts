@@ -155,7 +155,7 @@ describe("comparing runs with only 20 requests per round", () => {
   it("rounds of 20 requests are enough for a comparison to detect a lock that became 60 ms slower", () => {
     const result = compared(short(), short({ seed: 2, addedMs: 60 }), { warmupRounds: 1 });
     expect(result).toMatchObject({ verdict: "regressed", status: "failed" });
-    expect(compareHeadline(result)).toContain("acquire p50 rose from 0.573 ms to 60.6 ms");
+    expect(compareHeadline(result)).toContain("acquire p50 rose from 0.589 ms to 60.6 ms");
   });
 
   it("a comparison of short rounds passes on the tested metrics, and lists how many samples the others need", () => {
@@ -195,7 +195,7 @@ describe("comparing runs with only 20 requests per round", () => {
   it("a comparison fails for a drastic slowdown, even with few rounds", () => {
     const result = compared(short({ rounds: 3 }), short({ rounds: 3, seed: 2, addedMs: 60 }));
     expect(result).toMatchObject({ verdict: "regressed", status: "failed" });
-    expect(compareHeadline(result)).toContain("acquire p50 rose from 0.595 ms to 60.6 ms");
+    expect(compareHeadline(result)).toContain("acquire p50 rose from 0.594 ms to 60.6 ms");
     expect(regressionNeedsConfirmation(result)).toBe(true);
   });
 

@@ -63,8 +63,8 @@ test("a regression stands above a finding that both runs accept", () => {
   expect(rows.slice(0, 2).map(([name]) => name)).toEqual(["Recurring event loop stall", "old"]);
 });
 
-test("the headline gives the base's cost on the head's machine", () => {
+test("the headline gives the base's cost as it was measured, also if the head's machine is slower", () => {
   const slow = (referenceMs) => compareHeadline(judge(run(), run({}, { p50Ms: 8, p99Ms: undefined, referenceMs })));
-  expect(slow(0.22)).toContain("takes 8.00 ms instead of 0.440 ms");
+  expect(slow(0.22)).toContain("takes 8.00 ms instead of 0.200 ms");
   expect(slow(0.1)).toContain("takes 8.00 ms instead of 0.200 ms");
 });
