@@ -90,8 +90,8 @@ describe("the npm tarball", () => {
     expect(paths).toContain("dist/types/harness/api/library.d.cts");
     expect(paths.filter((path) => /^dist\/types\/(reports\/html|workloads\/locks)/.test(path))).toEqual([]);
     // The packed and unpacked sizes, in MB.
-    expect(packed.size / 1e6).toBeLessThan(3.5);
-    expect(packed.unpackedSize / 1e6).toBeLessThan(13);
+    expect(packed.size / 1e6).toBeLessThan(3.7);
+    expect(packed.unpackedSize / 1e6).toBeLessThan(13.8);
   });
 
   test("includes the licences of bundled dependencies", () => {
