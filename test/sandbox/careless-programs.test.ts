@@ -11,6 +11,8 @@ import { carelessProject, forbidNamespaces, harness, hasNamespaces, SYSTEMS } fr
 import { project } from "../support/simulations/project.ts";
 
 const SERVICE = ["app", "--workers", "1", "--jobs", "2", "--faults", "none", "--request", "GET /", "--"];
+/** Without namespaces, another test's Redis on the usual port would refuse the run. */
+const SERVICE_ON_HOST = SERVICE.toSpliced(1, 0, "--listen", "0");
 
 describe.each(SYSTEMS)("with %s", (_, chooseSystem) => {
   test("a configuration file's imports do no harm", async () => {
@@ -34,7 +36,7 @@ describe("without namespaces", () => {
 
   test("node --run does not start a shell command", async () => {
     const cwd = project({ "package.json": '{"scripts":{"start":"rm upload.pdf && node ."}}', "upload.pdf": "" });
-    const { exitCode, said } = await harness([...SERVICE, "node", "--run", "start"], cwd, forbidNamespaces());
+    const { exitCode, said } = await harness([...SERVICE_ON_HOST, "node", "--run", "start"], cwd, forbidNamespaces());
     expect([exitCode, existsSync(join(cwd, "upload.pdf"))]).toEqual([69, true]);
     expect(said).toContain("did not start rm");
   });
@@ -47,7 +49,7 @@ describe("without namespaces", () => {
       for (const sql of ["ATTACH 'shop.db' AS a; CREATE TABLE a.t (id)", "ATTACH 'shop' || '.db' AS b; CREATE TABLE b.t (id)", "VACUUM INTO 'copy.db'"])
         try { database.exec(sql); } catch {}`;
     const cwd = project({ "server.mjs": program, "shop.db": "" });
-    const { said } = await harness([...SERVICE, "node", "server.mjs"], cwd, forbidNamespaces());
+    const { said } = await harness([...SERVICE_ON_HOST, "node", "server.mjs"], cwd, forbidNamespaces());
     expect([readFileSync(join(cwd, "shop.db"), "utf8"), existsSync(join(cwd, "copy.db"))]).toEqual(["", false]);
     expect(said).toContain("tried to change shop.db");
   });
