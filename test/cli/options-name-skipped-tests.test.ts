@@ -1,4 +1,4 @@
-// @module-tag gate
+// @module-tag long
 // @module-tag build
 
 // No option may remove a test silently: each keeps the tests of a default run, or names what it skips.

@@ -1,4 +1,4 @@
-// @module-tag gate
+// @module-tag long
 // @module-tag build
 
 // Runs the latest release's manual against this build. Most of its commands take a minute, so here they only plan their

@@ -1,4 +1,4 @@
-// @module-tag gate
+// @module-tag long
 // @module-tag build
 
 import { cpSync, existsSync, symlinkSync } from "node:fs";

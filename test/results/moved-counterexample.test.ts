@@ -1,4 +1,4 @@
-// @module-tag gate
+// @module-tag long
 // @module-tag build
 
 import { cpSync, mkdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";

@@ -1,4 +1,4 @@
-// @module-tag gate
+// @module-tag long
 
 // Opens the reports of real runs in Chromium, and holds what a reader sees against the run's own history.
 import { cpSync, mkdtempSync, readFileSync, rmSync, symlinkSync } from "node:fs";

@@ -1,4 +1,4 @@
-// @module-tag gate
+// @module-tag long
 
 import { describe, expect, it } from "vitest";
 import type { Result } from "../../../harness/results/result-schema.ts";
