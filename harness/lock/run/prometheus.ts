@@ -2,7 +2,7 @@
 import { once } from "node:events";
 import { createServer, type Server } from "node:http";
 import type { AddressInfo } from "node:net";
-import { Counter, Gauge, type Metric, Registry } from "prom-client";
+import { Counter, Gauge, type Metric, Registry } from "@prometheus-io/client";
 import { flagName } from "../../core/config/option.ts";
 import { invalidOptionsError, messageOf } from "../../core/errors.ts";
 import type { FigureUnit } from "../../results/assertion-schema.ts";
@@ -47,19 +47,19 @@ export function collectMetrics(result: LockResult): Registry {
       const [suffix, factor] = BASE_UNITS[aggregate.unit];
       const value = readAggregate(aggregate, from);
       const name = metricName(aggregate.figure, aggregate.name) + suffix;
-      if (value !== undefined) metricOf(Gauge, name, aggregate.label).set(labels, value * factor);
+      if (value !== undefined) metricOf(Gauge<"lock">, name, aggregate.label).set(labels, value * factor);
     };
     for (const figure of listMeasuredFigures(from)) {
       const name = metricName(figure, figure.name);
       if (figure.phase !== "rounds" || figure.type === "value") listAggregates(figure).forEach(setGauge);
       else if (figure.type === "count")
-        metricOf(Counter, `${name}_total`, figure.label).inc(labels, figure.read(from)!.seen);
+        metricOf(Counter<"lock">, `${name}_total`, figure.label).inc(labels, figure.read(from)!.seen);
       else
         histograms
           .getOrInsert(`${name}_seconds`, { help: figure.label, values: [] })
           .values.push(...listSamples(`${name}_seconds`, labels, figure.read(from)!));
     }
-    metricOf(Counter, "holdfast_jobs_total", "Jobs done").inc(labels, arm.jobs.executed);
+    metricOf(Counter<"lock">, "holdfast_jobs_total", "Jobs done").inc(labels, arm.jobs.executed);
   }
   // The library's own histogram takes one call for each value, and a long run has millions, already counted.
   for (const [name, { help, values }] of histograms)
