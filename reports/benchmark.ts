@@ -15,7 +15,7 @@ import type { BuiltInReporter } from "./document.ts";
 import { formatBenchmarkRatio } from "./documents/bench.ts";
 import { describeParallelism } from "./summary/converge.ts";
 import { type MeasuredArm, spreadOverRounds } from "./summary/figure-columns.ts";
-import { formatSweptValue } from "./summary/sweep.ts";
+import { formatSweepPoint } from "./summary/sweep.ts";
 
 export const benchmarkReporter: BuiltInReporter = {
   name: "benchmark",
@@ -56,9 +56,10 @@ export function lockBenchmarkEntries(result: LockResult): BenchmarkEntry[] {
   const ofSteps = (sweep?.points ?? [])
     .filter(({ role }) => role === "lock")
     .flatMap((point) => {
-      const from = sourceOfRounds(point, point);
+      const { latency, fullLoad } = point.servers ?? {};
+      const from = { ...sourceOfRounds(point, point), latency, fullLoad };
       return lockEntries(
-        `${point.name} at ${formatSweptValue(sweep!.of, point.value)}`,
+        `${point.name} at ${formatSweepPoint(sweep!.of, point)}`,
         listMeasuredFigures(from),
         from,
         point,

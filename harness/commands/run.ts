@@ -183,6 +183,7 @@ export class Run<Kind extends Result["kind"]> {
     return this.#supervisor;
   }
 
+  /** Finds the run's Redis once. Later calls return the same one. */
   async findRedis(options: Pick<FindRedisOptions, "redisBin" | "runtime">): Promise<RedisInstallation> {
     const { progress } = this.#options.io;
     this.#redis ??= await findRedis({
@@ -191,6 +192,11 @@ export class Run<Kind extends Result["kind"]> {
       onProgress: (line) => progress.note(line),
     });
     return this.#redis;
+  }
+
+  /** Makes the result name this server, in a run that starts several kinds. */
+  noteRedis(redis: RedisInstallation): void {
+    this.#redis = redis;
   }
 
   /** Makes the result name the user's own server, instead of the one that runs Holdfast's queue and effect log. */

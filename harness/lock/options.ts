@@ -23,7 +23,7 @@ import { invalidOptionsError } from "../core/errors.ts";
 import { DEFAULT_SIZES, extraPauseMs, SIZE_NAMES } from "../faults/profiles.ts";
 import { redisBinOption } from "../redis/options.ts";
 import { topologyNames } from "../redis/topologies/shapes.ts";
-import { isSweptUnderFaults } from "../results/lock-schema.ts";
+import { isSweepOfLoad, isSweepOfServers, isSweptUnderFaults } from "../results/lock-schema.ts";
 import { OPTIONAL_LOCK_TESTS } from "../results/lock-tests.ts";
 import { assertionParser } from "./assertions/assertion.ts";
 import { type JobTimeOption, longestJobMs, parseJobTime } from "./plan/job-time.ts";
@@ -147,9 +147,9 @@ export const lockOptions = {
   sweep: option({
     group: load,
     type: sweepOptionType,
-    examples: ["ttl", "rate", "workers=1,2,4,8", "pause=0,2s,10s"],
+    examples: ["ttl", "rate", "workers=1,2,4,8", "topology=sentinel,cluster"],
     summary:
-      "Repeat the run for each value of a numeric option. Without values, find the shortest safe TTL, or the highest sustained rate",
+      "Repeat the run for each value of an option. Without values, find the shortest safe TTL, or the highest sustained rate",
   }),
   job: option({ group: load, type: stringParser("NAME|FILE"), default: "webhook", summary: "What a job does" }),
   jobTime: option({
@@ -362,7 +362,7 @@ export const lockOptions = {
 
   topology: option({
     group: servers,
-    type: oneOf(...topologyNames),
+    type: suggestSweepForList("topology", oneOf(...topologyNames)),
     default: "single",
     summary: "The Redis servers that the run starts",
   }),
@@ -419,7 +419,7 @@ export const realRunOnlyOptions = ["redis", "redisBin", "runtime", "toxiproxy", 
 
 /** Names a sweep that runs without faults, as in `--sweep workers`. Undefined for any other run. */
 const nameLoadSweep = (sweep: LockOptionValues["sweep"]): string | undefined =>
-  sweep && !isSweptUnderFaults(sweep.of) ? `--sweep ${flagName(sweep.of)}` : undefined;
+  sweep && isSweepOfLoad(sweep.of) ? `--sweep ${flagName(sweep.of)}` : undefined;
 
 /** Options that exclude each other. */
 const rules: readonly Rule[] = [
@@ -446,6 +446,14 @@ const rules: readonly Rule[] = [
       size &&
       `${other} measures only performance, without faults: remove either --${flagName(size)} or ${other}.`
     );
+  },
+  ({ sweep, redis, runtime, virtual }) => {
+    if (!sweep || !isSweepOfServers(sweep.of)) return undefined;
+    const hasNoBinary = runtime === "docker" ? "--runtime docker" : virtual && "--virtual";
+    const other = redis.length > 0 ? "--redis" : sweep.of === "redisBin" && hasNoBinary;
+    return other
+      ? `--sweep ${flagName(sweep.of)} chooses the servers that the run starts: remove ${other}.`
+      : undefined;
   },
   ({ sweep, metricsPort }) =>
     sweep && metricsPort ? "--metrics-port follows one run, and --sweep makes many: remove one of them." : undefined,
@@ -580,7 +588,7 @@ export function chooseSweepDefaults(values: LockOptionValues, origins: Origins):
     const ofQueue = queue === "streams" ? { queueOn: "own" } : {};
     return { ...ofQueue, faults: "crashes", rounds: "1", virtual: String(canSimulate) };
   }
-  if (!sweep || isSweptUnderFaults(sweep.of)) return {};
+  if (!sweep || !isSweepOfLoad(sweep.of)) return {};
   const always = { faults: "none", jobTime: "constant(1ms)" };
   if (sweep.of === "hold" || sweep.of === "retryAfter") return { ...always, rate: "max", duration: "6s", keys: "1" };
   if (sweep.of !== "rate") return { ...always, rate: "max", duration: "6s" };
@@ -619,7 +627,8 @@ export function optionsForSweepStep<Values extends LockOptionValues>(
   value: number | undefined,
 ): Values {
   if (values.sweep === undefined || value === undefined) return values;
-  const { of } = values.sweep;
+  const { of, names } = values.sweep;
+  if (names) return { ...values, [of]: names[value] };
   if (of === "jobTime") return { ...values, jobTime: { kind: "constant", ms: value } };
   return { ...values, [of]: of === "rate" ? { perMinute: 60 * value } : value };
 }

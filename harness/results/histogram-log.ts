@@ -64,7 +64,7 @@ function listLatencies(from: LockFigureSource, { ofRounds }: { ofRounds: boolean
 function listIntervals({ arms, plan, sweep }: LockResult): Interval[] {
   const intervals: Interval[] = [];
   for (const arm of sweep?.points ?? arms) {
-    const name = "value" in arm ? `${arm.name}/${sweep?.of}=${arm.value}` : arm.name;
+    const name = "value" in arm ? `${arm.name}/${sweep?.of}=${arm.servers?.name ?? arm.value}` : arm.name;
     const lengthMs = "roundMs" in arm ? arm.roundMs : plan.roundMs;
     for (const figures of arm.rounds) {
       const last = intervals.at(-1);

@@ -312,65 +312,6 @@ const armSchema = armFiguresSchema.extend({
   acquires: acquirePointsSchema.optional(),
 });
 
-/** The options whose sweep measures performance, without faults. */
-const LOAD_OPTIONS = ["rate", "workers", "concurrency", "keys", "hold", "retryAfter"] as const;
-
-/** The options that `--sweep` can vary. Those that do not set the load are swept under faults. */
-export const SWEPT_OPTIONS = [
-  ...LOAD_OPTIONS,
-  ...(["ttl", "renewEvery", "commandTimeout", "jobTime", "visibility", "claimInterval"] as const),
-  ...(["jitter", "pause", "clockOffset"] as const),
-] as const;
-
-export const isSweptUnderFaults = (of: SweptOption): boolean => !LOAD_OPTIONS.some((option) => option === of);
-
-/**
- * The metrics of one lock or baseline at one value of the swept option. A swept rate is in jobs per second, and a time
- * in ms.
- */
-const sweepPointSchema = armFiguresSchema.extend({
-  ...armSchema.pick({ name: true, lock: true, role: true, givenTtlMs: true, rounds: true }).shape,
-  value: z.number(),
-  roundMs: z.number(),
-  /** The length of the longer round that checked this rate. The figures are then that round's alone. */
-  confirmedMs: z.number().optional(),
-  /** The limits of `--assert` at this step. Absent for a baseline. */
-  assertions: z.array(assertionResultSchema).optional(),
-});
-
-const kneeSchema = z.object({
-  arm: z.string(),
-  /** The highest sustained job rate below `failedPerSecond`. null if no rate was sustained. */
-  heldPerSecond: z.number().nullable(),
-  /** The lowest rate at which the backlog grew, or a limit was not kept. null: there was none. */
-  failedPerSecond: z.number().nullable(),
-});
-
-const chosenTtlSchema = z.object({
-  arm: z.string(),
-  /** The shortest safe TTL among those that were tried. null if none was safe, or the lock sets its own. */
-  ttlMs: z.number().nullable(),
-  /**
-   * How many jobs from other seeds then ran with that TTL, or else with the longest one. Only they decide the verdict.
-   */
-  confirmedJobs: z.int(),
-});
-
-export const sweepSchema = z.object({
-  of: z.enum(SWEPT_OPTIONS),
-  /** The sweep's points, sorted by the swept value. */
-  points: z.array(sweepPointSchema),
-  /** The job rate at which each lock or baseline saturates. Present only for a rate sweep. */
-  knees: z.array(kneeSchema).optional(),
-  /** The TTL that each lock needs. Present only for `--sweep ttl` without values. */
-  ttls: z.array(chosenTtlSchema).optional(),
-  /**
-   * The value of the swept option whose plan, history and detailed results are stored. Other values keep only their
-   * metrics.
-   */
-  stored: z.number().optional(),
-});
-
 export const faultRecordSchema = z.object({
   id: z.string(),
   name: z.string(),
@@ -630,6 +571,87 @@ export const latencyBenchmarkSchema = timedCallsSchema.extend({
       unfilteredRelease: latencySchema.optional(),
     })
     .optional(),
+});
+
+/** The options whose sweep measures performance, without faults. */
+const LOAD_OPTIONS = ["rate", "workers", "concurrency", "keys", "hold", "retryAfter"] as const;
+
+/** The options that choose the servers. Their sweep repeats the rounds and the benchmarks, with or without faults. */
+const SERVER_OPTIONS = ["topology", "redisBin"] as const;
+
+/** The options that `--sweep` can vary. Those that choose neither the load nor the servers are swept under faults. */
+export const SWEPT_OPTIONS = [
+  ...LOAD_OPTIONS,
+  ...(["ttl", "renewEvery", "commandTimeout", "jobTime", "visibility", "claimInterval"] as const),
+  ...(["jitter", "pause", "clockOffset"] as const),
+  ...SERVER_OPTIONS,
+] as const;
+
+export const isSweepOfLoad = (of: SweptOption | undefined): boolean => LOAD_OPTIONS.some((option) => option === of);
+
+export const isSweepOfServers = (of: SweptOption | undefined): of is (typeof SERVER_OPTIONS)[number] =>
+  SERVER_OPTIONS.some((option) => option === of);
+
+export const isSweptUnderFaults = (of: SweptOption): boolean => !isSweepOfLoad(of) && !isSweepOfServers(of);
+
+/** What a sweep of the servers keeps for a lock or baseline, besides the figures of its rounds. */
+const sweptServersSchema = z.object({
+  /** The topology, or the product and its version: `cluster`, `Valkey 9.1.0`. */
+  name: z.string(),
+  topology: z.string(),
+  faults: z.array(faultRecordSchema),
+  /** The names of the properties that the lock violated on these servers. */
+  violated: z.array(z.string()),
+  latency: latencyBenchmarkSchema.optional(),
+  fullLoad: peakThroughputSchema.optional(),
+});
+
+/**
+ * The metrics of one lock or baseline at one value of the swept option. A swept rate is in jobs per second, and a time
+ * in ms. In a sweep of the servers, the value is their place in the user's list, from 0.
+ */
+const sweepPointSchema = armFiguresSchema.extend({
+  ...armSchema.pick({ name: true, lock: true, role: true, givenTtlMs: true, rounds: true }).shape,
+  value: z.number(),
+  roundMs: z.number(),
+  /** The length of the longer round that checked this rate. The figures are then that round's alone. */
+  confirmedMs: z.number().optional(),
+  /** The limits of `--assert` at this step. Absent for a baseline. */
+  assertions: z.array(assertionResultSchema).optional(),
+  servers: sweptServersSchema.optional(),
+});
+
+const kneeSchema = z.object({
+  arm: z.string(),
+  /** The highest sustained job rate below `failedPerSecond`. null if no rate was sustained. */
+  heldPerSecond: z.number().nullable(),
+  /** The lowest rate at which the backlog grew, or a limit was not kept. null: there was none. */
+  failedPerSecond: z.number().nullable(),
+});
+
+const chosenTtlSchema = z.object({
+  arm: z.string(),
+  /** The shortest safe TTL among those that were tried. null if none was safe, or the lock sets its own. */
+  ttlMs: z.number().nullable(),
+  /**
+   * How many jobs from other seeds then ran with that TTL, or else with the longest one. Only they decide the verdict.
+   */
+  confirmedJobs: z.int(),
+});
+
+export const sweepSchema = z.object({
+  of: z.enum(SWEPT_OPTIONS),
+  /** The sweep's points, sorted by the swept value. */
+  points: z.array(sweepPointSchema),
+  /** The job rate at which each lock or baseline saturates. Present only for a rate sweep. */
+  knees: z.array(kneeSchema).optional(),
+  /** The TTL that each lock needs. Present only for `--sweep ttl` without values. */
+  ttls: z.array(chosenTtlSchema).optional(),
+  /**
+   * The value of the swept option whose plan, history and detailed results are stored. Other values keep only their
+   * metrics.
+   */
+  stored: z.number().optional(),
 });
 
 /** The mean cost of one lock call on an uncontended key. */

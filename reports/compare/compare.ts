@@ -4,7 +4,7 @@ import type {
   CompareResult,
   RunSettingDifference,
 } from "../../harness/results/compare-schema.ts";
-import type { LockResult } from "../../harness/results/lock-schema.ts";
+import { isSweepOfServers, type LockResult } from "../../harness/results/lock-schema.ts";
 import type { RunResult } from "../../harness/results/result-schema.ts";
 import { appFindingKey } from "../../harness/results/tested.ts";
 import { coversFinding } from "../../harness/verdict/finding-key.ts";
@@ -210,8 +210,9 @@ function sideOf(result: RunResult, label: string): ComparedRunSummary {
   };
 }
 
+/** The sweeps that one chart can show. Servers have no order, so they make no axis. */
 const sweepsOf = ({ sweep: base }: LockResult, { sweep: head }: LockResult): CompareResult["sweeps"] =>
-  base && head && base.of === head.of ? { base, head } : undefined;
+  base && head && base.of === head.of && !isSweepOfServers(base.of) ? { base, head } : undefined;
 
 function spectraOf(base: LockResult, head: LockResult): CompareResult["spectra"] {
   return pairBaseAndHeadLocks(base, head)
@@ -290,6 +291,8 @@ const mayDiffer = new Set(
   ),
 );
 
+const TOPOLOGY_OF_RUN = "topology of the run";
+
 /** What keeps two results from being compared, and what else differs between them. */
 export function listRunSettingDifferences(
   base: RunResult,
@@ -323,7 +326,7 @@ export function listRunSettingDifferences(
     if (!base.sweep) note("length of a round, ms", base.plan.roundMs, head.plan.roundMs, true);
     if (!faultsDifferOnlyBySeed(base, head))
       note("faults as planned", base.plan.faultsText, head.plan.faultsText, !isPlannedAnew(base, head));
-    note("topology of the run", base.topology, head.topology, true);
+    note(TOPOLOGY_OF_RUN, base.topology, head.topology, true);
   }
   if (base.kind === "converge" && head.kind === "converge") {
     note("threads used", base.threads, head.threads, true);
@@ -362,7 +365,9 @@ export function explainWhyNotComparable(differences: readonly RunSettingDifferen
     ({ what, base, head }) =>
       `${escapeAndTruncate(what, 60)}: ${escapeAndTruncate(base, 120)} vs. ${escapeAndTruncate(head, 120)}`,
   );
-  return `These results are not comparable. They differ in ${list.join("; ")}. Use --force to compare them anyway.`;
+  const topology = blocking.find(({ what }) => what === TOPOLOGY_OF_RUN);
+  const advice = topology ? " To choose a topology, use `harness lock --sweep topology=LIST`." : "";
+  return `These results are not comparable. They differ in ${list.join("; ")}. Use --force to compare them anyway.${advice}`;
 }
 
 function text(value: unknown): string {

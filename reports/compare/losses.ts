@@ -13,7 +13,7 @@ import { isMissingSituation } from "../../harness/verdict/needs.ts";
 import type { Property } from "../../harness/verdict/property.ts";
 import { isNewViolation } from "../../harness/verdict/verdict.ts";
 import { plural } from "../format.ts";
-import { formatSweptValue } from "../summary/sweep.ts";
+import { formatSweepPoint } from "../summary/sweep.ts";
 import { NOT_TESTED, THRESHOLD_GROUP } from "./findings.ts";
 import {
   type BaseAndHeadMetric,
@@ -184,7 +184,7 @@ export function listLoadsNoLongerSustained(
         ? (failedPerSecond ?? Number.POSITIVE_INFINITY) <= value && factor * (heldPerSecond ?? 0) < value
         : others.some((other) => readValue(other) === value && hasGrowingBacklog(other));
     if (!isLost || !wasHeld(load, base)) return [];
-    const what = base.sweep ? `the load at ${formatSweptValue(base.sweep.of, value)}` : "the load";
+    const what = base.sweep && "value" in load ? `the load at ${formatSweepPoint(base.sweep.of, load)}` : "the load";
     return [{ change: "worsened", group: load.name, what, base: "held", head: "not held", fails, blocks: !fails }];
   });
 }

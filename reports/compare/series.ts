@@ -20,7 +20,7 @@ import { MIN_SAMPLES_PER_PERCENTILE, medianOf } from "../../harness/statistics/s
 import { sum } from "../../harness/statistics/sums.ts";
 import { lowerFigureName } from "../format.ts";
 import { type FigureColumn, listColumns, readColumn } from "../summary/figure-columns.ts";
-import { formatSweptValue } from "../summary/sweep.ts";
+import { formatSweepPoint } from "../summary/sweep.ts";
 
 /** The smallest latency change, in ms, that a comparison can report as a regression or an improvement. */
 export const MIN_LATENCY_CHANGE_MS = 0.05;
@@ -186,7 +186,7 @@ function sweepSeries({ of, points, knees = [] }: ParameterSweep, side: Side, ask
     ),
     ...locks
       .filter((point) => side === "head" || !hasGrowingBacklog(point))
-      .flatMap((point) => seriesOfTable(point, asked, formatSweptValue(of, point.value))),
+      .flatMap((point) => seriesOfTable(point, asked, formatSweepPoint(of, point))),
   ];
 }
 

@@ -63,7 +63,7 @@ const isOnScreen = (metric: LockFigure, result: LockResult): boolean =>
 
 type Row = [label: string, ...cells: TableCell[]];
 
-const indent = ([label, ...cells]: Row): Row => [INDENT + label, ...cells];
+export const indent = ([label, ...cells]: Row): Row => [INDENT + label, ...cells];
 
 function tableOf(result: LockResult, metrics: readonly LockFigure[], isDetailed = false): ReportTable | undefined {
   const columns = columnsOf(result);
@@ -101,7 +101,8 @@ function tableOf(result: LockResult, metrics: readonly LockFigure[], isDetailed 
   return { ...table, narrow: { ...table, align: table.align.with(0, "text") } };
 }
 
-function rowsOf(metric: LockFigure, columns: readonly LockMeasurements[]): Row[] {
+/** The rows of one figure, with a cell for each column. */
+export function rowsOf(metric: LockFigure, columns: readonly LockMeasurements[]): Row[] {
   if (metric.type === "latency") return latencyRows(metric, columns);
   const cells = columns.map((from): TableCell => {
     if (metric.type === "count") return countCell(metric, from);

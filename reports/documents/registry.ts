@@ -1,3 +1,4 @@
+import { isSweepOfServers } from "../../harness/results/lock-schema.ts";
 import type { Result } from "../../harness/results/result-schema.ts";
 import { sortOutDefects } from "../defects/list.ts";
 import type { ReportDocument } from "../document.ts";
@@ -11,6 +12,7 @@ import { buildMatrixReport } from "./matrix.ts";
 import { buildSimulationReport } from "./simulation.ts";
 import { buildSimulationSuiteReport } from "./simulation-suite.ts";
 import { buildSweepReport } from "./sweep.ts";
+import { buildServerSweepReport } from "./sweep-of-servers.ts";
 
 export function buildReportDocument(result: Result): ReportDocument {
   const document = buildByKind(result);
@@ -44,7 +46,8 @@ function buildByKind(result: Result): ReportDocument {
     case "explore":
       return buildExploreReport(result);
     case "lock":
-      return result.sweep ? buildSweepReport(result, result.sweep) : buildLockReport(result);
+      if (!result.sweep) return buildLockReport(result);
+      return (isSweepOfServers(result.sweep.of) ? buildServerSweepReport : buildSweepReport)(result, result.sweep);
     case "simulation":
       return result.simulations
         ? buildSimulationSuiteReport(result, result.simulations)

@@ -3,6 +3,7 @@ import type { AssertionResult } from "../../harness/results/assertion-schema.ts"
 import { hasGrowingBacklog } from "../../harness/results/backlog.ts";
 import {
   type ChosenTtl,
+  isSweepOfServers,
   isSweptUnderFaults,
   type LockResult,
   type ParameterSweep,
@@ -26,6 +27,10 @@ const COUNTED: Partial<Record<SweptOption, { format(value: number): string; axis
 export const formatSweptValue = (of: SweptOption, value: number): string =>
   COUNTED[of]?.format(value) ?? formatDurationMs(value);
 
+/** Names the value at which a point was measured: `1,000/s`, `cluster`, `Valkey 9.1.0`. */
+export const formatSweepPoint = (of: SweptOption, { servers, value }: SweepPoint): string =>
+  servers ? escapeAndTruncate(servers.name, 60) : formatSweptValue(of, value);
+
 /** Formats a swept value for an axis that `nameSweptOption` labels. */
 export const formatSweptTick = (of: SweptOption, value: number): string =>
   COUNTED[of] ? formatNumber(value, 2) : formatDurationMs(value);
@@ -37,8 +42,16 @@ export const formatSweepStep = (of: SweptOption, value: number): string =>
   `${COUNTED[of] ? "" : `${flagOfSweep(of)} `}${formatSweptValue(of, value)}`;
 
 /** The note below the plan that `--dry-run` prints for a sweep. */
-export function describeSweepPlan({ of, values }: { of: SweptOption; values: readonly number[] | undefined }): string {
-  const others = values?.slice(1).map((value) => formatSweptValue(of, value));
+export function describeSweepPlan({
+  of,
+  values,
+  names,
+}: {
+  of: SweptOption;
+  values: readonly number[] | undefined;
+  names?: readonly string[] | undefined;
+}): string {
+  const others = values?.slice(1).map((value) => names?.[value] ?? formatSweptValue(of, value));
   return `This is the first step of the sweep.${others ? ` It continues with ${joinWithAnd(others)}.` : ""}`;
 }
 
@@ -73,6 +86,10 @@ export function sweepHeadline(sweep: ParameterSweep, nameArm: (point: SweepPoint
   if (sweep.knees === undefined) {
     const steps = [...new Set(sweep.points.map(({ value }) => value))];
     const who = locks.length > 3 ? plural(locks.length, "lock") : joinWithAnd(locks.map(nameArm));
+    if (isSweepOfServers(sweep.of)) {
+      const servers = new Set(sweep.points.map((point) => formatSweepPoint(sweep.of, point)));
+      return `No check failed for ${who} with ${joinWithAnd([...servers])}.`;
+    }
     const range = `from ${formatSweepStep(sweep.of, steps[0]!)} to ${formatSweptValue(sweep.of, steps.at(-1)!)}`;
     return isSweptUnderFaults(sweep.of)
       ? `No check failed for ${who} in ${plural(steps.length, "step")}, ${range}.`
@@ -172,7 +189,10 @@ export function describeSweep({ config, plan }: LockResult, { of, points }: Para
       ? "as fast as possible"
       : `jobs${of === "jobTime" ? "" : ` of ${config.jobTime}`}${of === "rate" ? "" : ` at ${config.rate}`}`;
   const keys = plan.hotKeys && of !== "keys" ? ` on ${plural(plan.hotKeys.count, "key")}` : "";
-  const shared = of === "rate" && (config.keys ?? "per-job") !== "per-job" ? ` with --keys ${config.keys}` : "";
+  const shared =
+    (of === "rate" || (isSweepOfServers(of) && !plan.hotKeys)) && (config.keys ?? "per-job") !== "per-job"
+      ? ` with --keys ${config.keys}`
+      : "";
   const latency = of === "rate" && plan.profile !== "none" && config.faults ? `, under ${config.faults}` : "";
   const hold = plan.hotKeys && of !== "hold" ? `, held for ${config.hold}` : "";
   return `A sweep of ${flagOfSweep(of)} in ${steps} of ${rounds}: ${workers}${concurrency}, ${load}${keys}${shared}${hold}${latency}`;

@@ -22,7 +22,7 @@ import { WorkerModuleError } from "../../lock/run/worker-process.ts";
 import type { PlannedSweep } from "../../lock/sweep/steps.ts";
 import type { RedisInstallation } from "../../redis/find-system.ts";
 import { withFullStop } from "../../results/causes.ts";
-import type { BenchmarkCrash } from "../../results/lock-schema.ts";
+import { type BenchmarkCrash, isSweepOfServers } from "../../results/lock-schema.ts";
 import type { RunFolder } from "../../results/store.ts";
 import type { CommandIo } from "../io.ts";
 import { listModulesForRemoteHost } from "../other-machines.ts";
@@ -128,7 +128,9 @@ export async function runRoundsAndBenchmarks(request: RealRunRequest, options: P
   }
 
   async function playRounds(): Promise<void> {
-    const needs = { isSweep: request.sweep !== undefined, needsQueueServer: benchmarks.includes("throughput") };
+    // Each step of a sweep of the servers is an ordinary run.
+    const isSweep = request.sweep !== undefined && !isSweepOfServers(request.sweep.of);
+    const needs = { isSweep, needsQueueServer: benchmarks.includes("throughput") };
     resources =
       shared ?? (await startServersAndWorkerPool({ ...request, ...setup, ...needs, isConcurrent, redis, environment }));
     if (request.plan.topology === "external") await run.noteExternalRedis(resources.servers.topology.nodes[0]!);

@@ -8,6 +8,7 @@ import { formatCountWithNoun } from "../../core/words.ts";
 import { LONGEST_RUN_MS } from "../../lock/options.ts";
 import { type ColumnRole, parseJobLog } from "../../lock/plan/job-log.ts";
 import { MAX_RECORDING_BYTES, Recording } from "../../lock/plan/recording.ts";
+import { isSweepOfServers } from "../../results/lock-schema.ts";
 import type { lockOptionTable } from "../config/option-tables.ts";
 
 type LockOptions = ResolvedOptions<typeof lockOptionTable>;
@@ -20,7 +21,8 @@ export function applyRecordedJobs(
 ): { options: LockOptions; recording: Recording; note: string } {
   const { values, texts, origins } = options;
   const what = `--arrivals recorded(${file})`;
-  const conflict = (["rate", "duration", "sweep"] as const).find((key) => isSetByUser(origins[key]));
+  const ofLoad = ["rate", "duration", ...(isSweepOfServers(values.sweep?.of) ? [] : (["sweep"] as const))] as const;
+  const conflict = ofLoad.find((key) => isSetByUser(origins[key]));
   if (conflict) throw invalidOptionsError(`${what} sets the load itself: remove --${flagName(conflict)}.`);
   const roles: ColumnRole[] = ["time"];
   if (!isSetByUser(origins.keys)) roles.push("key");

@@ -128,20 +128,18 @@ export async function makeLockRequest(given: LockOptions, context: CommandReques
     choosesTtl: isTtlSearch(given.values),
     recording: recorded?.recording,
   });
-  refuseEncrypted(plan, values.redis);
-  refuseBesideBridge(plan, values);
-  if (values.virtual) assertPlanCanBeSimulated(plan);
+  // What one topology allows, another may not.
+  const plans = sweep?.names ? sweep.values!.map((value) => sweep.planOf({ ...sweep.first, value })) : [plan];
+  for (const one of plans) refuseUnfitPlan(one, values);
   // The command for a rerun omits the options that follow from a recording.
   const typed = { ...options, origins: given.origins };
   const request = await resolveCommandOptions("lock", lockOptionTable, typed, context, { seed });
   const { remoteWorkers, joinHost: host, joinPort: port, joinToken: token } = values;
-  if (values.toxiproxy !== undefined) {
-    refuseOnToxiproxy(plan, { nodes: shapeOf(values).nodes, externalServers: values.redis });
-  }
-  refuseUnmeasuredAssertions({ values, plan, tests, locks, isSplit: parts !== undefined });
+  for (const one of plans)
+    refuseUnmeasuredAssertions({ values, plan: one, tests, locks, isSplit: parts !== undefined });
   const benchmarks = BENCHMARKS.filter((name) => includesTest(tests, name));
   const countsCosts =
-    benchmarks.length > 0 || values.assert.some((assertion) => isMeasuredIn(assertion, "virtual time"));
+    !sweep && (benchmarks.length > 0 || values.assert.some((assertion) => isMeasuredIn(assertion, "virtual time")));
   return {
     ...request,
     plan,
@@ -150,7 +148,10 @@ export async function makeLockRequest(given: LockOptions, context: CommandReques
     bail: values.bail,
     metricsAddress: values.metricsPort,
     parts,
-    sweep,
+    sweep:
+      sweep?.of === "redisBin"
+        ? { ...sweep, names: sweep.names?.map((path) => resolveOptionPath(path, origins.sweep, context)) }
+        : sweep,
     tests,
     searchedLocks: locks.filter(({ name }) => includesTest(tests, "search", name)),
     uncontestedLocks:
@@ -179,6 +180,16 @@ export async function makeLockRequest(given: LockOptions, context: CommandReques
     runtime: values.runtime,
     remote: remoteWorkers === 0 ? undefined : { workers: remoteWorkers, host, port, token, cwd: context.cwd },
   };
+}
+
+/** Refuses a plan that the run's servers, proxy or simulation cannot play. */
+function refuseUnfitPlan(plan: LockPlan, values: LockOptionValues): void {
+  refuseEncrypted(plan, values.redis);
+  refuseBesideBridge(plan, values);
+  if (values.virtual) assertPlanCanBeSimulated(plan);
+  if (values.toxiproxy === undefined) return;
+  const nodes = topologyNamed(plan.topology)?.nodes ?? values.redis.length;
+  refuseOnToxiproxy(plan, { nodes, externalServers: values.redis });
 }
 
 /** The CSV library is loaded only for a run that needs it. */
@@ -273,20 +284,15 @@ async function planRun(
 ): Promise<Pick<LockRequest, "plan" | "parts" | "sweep" | "tests"> & { locks: MatrixLock[] }> {
   const { values, origins } = options;
   const folderOf = (key: keyof typeof lockOptionTable) => baseFolderOfOption(origins[key], context);
-  const shape = shapeOf(values);
-  const faultContextFor = (
-    { workers, jitter, pause, clockOffset }: LockOptionValues,
-    parts: number,
-    roundMs?: number,
-  ): PlanContext => ({
+  const faultContextFor = (step: LockOptionValues, parts: number, roundMs?: number): PlanContext => ({
     faults: faultRegistry,
-    topology: shape.topology,
-    counts: { nodes: shape.nodes, workers, sentinels: shape.sentinels },
+    topology: shapeOf(step).topology,
+    counts: { nodes: shapeOf(step).nodes, workers: step.workers, sentinels: shapeOf(step).sentinels },
     roundMs: roundMs ?? Math.floor(values.duration / parts / countRoundsOfPart(values, parts)),
     rounds: countRoundsOfPart(values, parts),
     refusesHarmfulFaults: values.redis.length > 0 && !values.allowFaultsOnExternal,
     hasBridgedLock: values.lock.some((text) => isNonJavaScriptLock(findWorkload("lock", text, folderOf("lock")))),
-    sizes: { jitter, pause, clockOffset },
+    sizes: { jitter: step.jitter, pause: step.pause, clockOffset: step.clockOffset },
   });
   const entries = await readFaultEntries(faultTexts(values), folderOf("faults"), context.cwd);
   const resolveFaults = (faultContext: PlanContext): FaultPlan =>
@@ -313,7 +319,7 @@ async function planRun(
   else
     for (const value of values.sweep?.values ?? [undefined])
       refuseOversizedParts(optionsForSweepStep(values, value), count, hasChosenRounds);
-  const { locks, job, queue, ack } = await loadWorkloads(options, shape, folderOf, choosesTtl);
+  const { locks, job, queue, ack } = await loadWorkloads(options, folderOf, choosesTtl);
   const lockInQueue = locks.some(({ found }) => queueRequiredByLock(found) !== undefined);
   if (lockInQueue && values.sweep?.of === "ttl")
     throw invalidOptionsError(
@@ -357,7 +363,10 @@ async function planRun(
   const tried = locks.map(matrixLockOf);
   const tests = listLockTests({ values, plan: rounds, locks: tried, isSplit: count > 1 });
   if (values.sweep) {
-    const sweep = planSweep(options, rounds, { experimentFor, choosesTtl });
+    const sweep = planSweep(options, rounds, {
+      experimentFor: (step) => experimentFor(step, recordedParts?.[0]),
+      choosesTtl,
+    });
     return { plan: sweep.planOf(sweep.first), sweep, tests, locks: tried };
   }
   // A real run may need more parts than planned, to make up for those that it set aside.
@@ -390,7 +399,7 @@ function planSweep(
   { arms, load, roundMs, seed }: LockPlan,
   { experimentFor, choosesTtl }: { experimentFor(step: LockOptionValues): LockExperiment; choosesTtl: boolean },
 ): PlannedSweep {
-  const { of, values: swept } = values.sweep!;
+  const { of, values: swept, names } = values.sweep!;
   const value = swept?.[0] ?? (load.kind === "open" ? load.perMinute / 60 : 0);
   const askedMs = of === "rate" && values.virtual && !isSetByUser(origins.duration) ? undefined : roundMs;
   const minJobsPerRound = Math.ceil(countSamplesForLimits(values.assert, "rounds") / values.rounds);
@@ -402,6 +411,7 @@ function planSweep(
   return {
     of,
     values: swept,
+    names,
     choosesTtl,
     roundMs: askedMs,
     minJobsPerRound,
@@ -439,7 +449,6 @@ const planPart = (experiment: LockExperiment, part: number): LockPlan =>
  */
 async function loadWorkloads(
   options: LockOptions,
-  shape: Shape,
   folderOf: (key: keyof typeof lockOptionTable) => string,
   comparesRenewal: boolean,
 ): Promise<{
@@ -470,14 +479,17 @@ async function loadWorkloads(
   );
   refuseUnusedRenews(texts, values.renews, options.origins);
   refuseUnusedRenewEvery(values, locks);
-  if (comparesRenewal && locks.length === 1 && shape.topology === "single" && !needsFencing) {
+  if (comparesRenewal && locks.length === 1 && shapeOf(values).topology === "single" && !needsFencing) {
     const renews = values.renews || values.renewEvery !== undefined || locks[0]!.capabilities?.renewal === "auto";
     const text = renews ? "set-nx" : "set-nx-renewing";
     const other = findWorkload("lock", text, folderOf("lock"));
     if (!texts.includes(text))
       locks.push({ text, found: other, ...(await loadLockAdapter(other, values.virtual, command)) });
   }
-  for (const lock of locks) refuseUnfit(lock, needsFencing ? job.ref.name : undefined, shape);
+  for (const value of values.sweep?.values ?? [undefined]) {
+    const shape = shapeOf(optionsForSweepStep(values, value));
+    for (const lock of locks) refuseUnfit(lock, needsFencing ? job.ref.name : undefined, shape);
+  }
   await loadQueueAdapter(queue);
   return { locks, job: { ...job, idempotent }, queue, ack };
 }

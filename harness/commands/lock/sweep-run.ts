@@ -5,10 +5,11 @@ import type { LockRunMeta } from "../../lock/judge-run.ts";
 import { type RunResources, startServersAndWorkerPool } from "../../lock/run/resources.ts";
 import type { ServerEnvironment } from "../../lock/run/run-servers.ts";
 import { prepareServerEnvironment } from "../../lock/run/run-servers.ts";
-import type { PlannedSweep } from "../../lock/sweep/steps.ts";
+import { findSweptBinaries, nameBinaries } from "../../lock/sweep/servers.ts";
+import type { PlannedSweep, SweepStep } from "../../lock/sweep/steps.ts";
 import type { RedisInstallation } from "../../redis/find-system.ts";
 import type { LockResult } from "../../results/lock-schema.ts";
-import { isSweptUnderFaults } from "../../results/lock-schema.ts";
+import { isSweepOfLoad } from "../../results/lock-schema.ts";
 import type { RunFolder } from "../../results/store.ts";
 import { SIMULATED } from "../../simulation/servers/server-faults.ts";
 import type { CommandIo } from "../io.ts";
@@ -26,7 +27,8 @@ export async function recordSweepRun(
 ): Promise<LockResult> {
   const { recordSweep } = await import("./sweep.ts");
   const { virtual } = request;
-  const redis = virtual ? undefined : await run.findRedis(request);
+  const binaries = sweep.of === "redisBin" ? await findSweptBinaries(sweep.names!, await run.supervisor()) : undefined;
+  const common = virtual || binaries ? undefined : await run.findRedis(request);
   const describe = (part: LockRequest, folder: RunFolder): LockRunMeta => ({
     ...run.envelope(),
     ...buildLockRunMetadata(part, folder.writePlan(part.plan)),
@@ -54,7 +56,14 @@ export async function recordSweepRun(
     });
   }
 
-  async function recordPart(plan: LockPlan, folder: RunFolder, partIo: CommandIo): Promise<LockResult> {
+  async function recordPart(
+    plan: LockPlan,
+    { value }: SweepStep,
+    folder: RunFolder,
+    partIo: CommandIo,
+  ): Promise<LockResult> {
+    const redis = binaries?.[value] ?? common;
+    if (redis) run.noteRedis(redis);
     const part = { ...request, plan };
     const meta = describe(part, folder);
     if (!redis)
@@ -63,7 +72,7 @@ export async function recordSweepRun(
         unknown: await storeSimulatedHistory(part, run, partIo, folder),
       });
     const environment = await prepareServerEnvironment(plan, redis, { supervisor: await run.supervisor() });
-    if (!isSweptUnderFaults(sweep.of) && !request.remote) shared ??= await startShared(redis, environment);
+    if (isSweepOfLoad(sweep.of) && !request.remote) shared ??= await startShared(redis, environment);
     const options = {
       shared,
       run,
@@ -74,13 +83,15 @@ export async function recordSweepRun(
       search: undefined,
       triesLocksFirst,
     };
-    const { error, crashes } = await runRoundsAndBenchmarks(part, options);
+    const { error, crashes, benchmarks } = await runRoundsAndBenchmarks(part, options);
     if (error !== undefined) throw error;
     triesLocksFirst = false;
-    return await judgeHistory(plan, folder, meta, { benchmarkCrashes: crashes });
+    const warnings = [...(meta.warnings ?? []), ...(benchmarks?.warnings ?? [])];
+    const benchmarkCrashes = [...crashes, ...(benchmarks?.benchmarkCrashes ?? [])];
+    return await judgeHistory(plan, folder, { ...meta, warnings }, { ...benchmarks, benchmarkCrashes });
   }
 
-  return await recordSweep(sweep, {
+  return await recordSweep(binaries ? { ...sweep, names: nameBinaries(binaries) } : sweep, {
     run,
     io,
     virtual,

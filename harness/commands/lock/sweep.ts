@@ -9,6 +9,7 @@ import { measureUntilSettled } from "../../lock/assertions/judge.ts";
 import { judgeSweep, judgeSweepStep } from "../../lock/assertions/of-sweep.ts";
 import { MAIN_BASELINE } from "../../lock/plan/plain-handler.ts";
 import { decideRunStatus } from "../../lock/result/status.ts";
+import { summariseServers } from "../../lock/sweep/servers.ts";
 import {
   nextCapacityCheck,
   nextSweepStep,
@@ -23,6 +24,7 @@ import { mergeFindingLists } from "../../results/causes.ts";
 import { withAssertionResults } from "../../results/figures/judged-assertion.ts";
 import {
   type ChosenTtl,
+  isSweepOfLoad,
   isSweptUnderFaults,
   type LockResult,
   type ParameterSweep,
@@ -33,6 +35,7 @@ import { findMissedLimit, groupSweepPointsByLock } from "../../results/sweep.ts"
 import { findShortestSafeTtlMs, ignoresTtl } from "../../results/ttl.ts";
 import type { Property } from "../../verdict/property.ts";
 import { mergePropertyResults } from "../../verdict/verdict.ts";
+import { type Warning, warningAbout } from "../../verdict/warnings.ts";
 import type { CommandIo } from "../io.ts";
 import type { Run } from "../run.ts";
 
@@ -46,7 +49,7 @@ export interface SweepRunContext {
   virtual: boolean;
   assertions: readonly LockAssertion[];
   /** Runs the plan of one sweep step, checks its history, and returns its result. */
-  recordPart(plan: LockPlan, folder: RunFolder, io: CommandIo): Promise<LockResult>;
+  recordPart(plan: LockPlan, step: SweepStep, folder: RunFolder, io: CommandIo): Promise<LockResult>;
   /** Builds the placeholder result that is stored until the sweep's first run has finished. */
   unfinished(interrupted: string | undefined): LockResult;
 }
@@ -126,7 +129,7 @@ class SweepRecorder {
       if (this.sweep.of === "rate") next = { ...next, arms: points.filter(findMissedLimit).map(({ name }) => name) };
     };
     // Counts under faults are no timings, and a backlog ends the search anyway, so neither is measured again.
-    const mayRepeat = !this.tools.virtual && !isSweptUnderFaults(this.sweep.of);
+    const mayRepeat = !this.tools.virtual && isSweepOfLoad(this.sweep.of);
     const judge = () =>
       [...latest.values()].flatMap((point) => (mayRepeat && !hasGrowingBacklog(point) && point.assertions) || []);
     await measureUntilSettled(measureOnce, judge, this.tools.io.signal);
@@ -161,29 +164,33 @@ class SweepRecorder {
 
   result(interrupted: string | undefined): LockResult {
     const { stored, judged, ttls } = this;
-    const { of } = this.sweep;
+    const { of, names } = this.sweep;
     const sweep = { ...assembleSweep(of, this.points), ttls, stored: stored?.value };
     if (!stored) return { ...this.tools.unfinished(interrupted), sweep };
     const doubts = [...new Set(judged.flatMap((part) => part.doubts ?? []))];
     const whole = {
       ...stored.result,
       ...this.tools.run.envelope(),
+      environment: stored.result.environment,
       sweep,
+      // Each step has its own benchmarks, which its points keep.
+      latency: undefined,
+      fullLoad: undefined,
       // The stored step may be a confirmation, which has a seed of its own.
       seed: Number(stored.result.config.seed),
       findings: mergeFindingLists(judged.map(({ findings }) => findings)),
-      warnings: [...new Set(judged.flatMap(({ warnings }) => warnings))],
+      warnings: this.listWarnings(),
       doubts: doubts.length > 0 ? doubts : undefined,
     };
     const rows = judged.flatMap((part) => part.properties);
     const properties = [...mergePropertyResults(rows), ...listUnansweredTtls(sweep), ...listOverloaded(sweep)];
     // A pass at one step must not hide that the lock made no progress at another, or that the faults there could not
-    // test its jobs.
+    // test its jobs. Each choice of servers needs a verdict of its own.
     const needed = isSweptUnderFaults(of) ? ["progress", "jobs"] : ["progress"];
     const untested = judged.flatMap(({ value, properties }) =>
       properties.flatMap(({ arm, name, ...row }) =>
-        needed.includes(name) && row.state === "not tested"
-          ? [{ arm, property: name, message: `With ${formatSweepStep(of, value)}: ${row.message}` }]
+        (names || needed.includes(name)) && row.state === "not tested"
+          ? [{ arm, property: name, message: `With ${this.nameStep(value)}: ${row.message}` }]
           : [],
       ),
     );
@@ -201,8 +208,23 @@ class SweepRecorder {
     };
     return withAssertionResults(
       result,
-      judgeSweep(sweep, this.tools.assertions, (value) => formatSweepStep(of, value)),
+      judgeSweep(sweep, this.tools.assertions, (value) => this.nameStep(value)),
     );
+  }
+
+  /** In a sweep of the servers, a warning names its servers, unless all had it. */
+  private listWarnings(): Warning[] {
+    const { judged, sweep } = this;
+    const isCommon = (text: Warning): boolean =>
+      !sweep.names || judged.every(({ warnings }) => warnings.includes(text));
+    const named = judged.flatMap(({ value, warnings }) =>
+      warnings.map((text) => (isCommon(text) ? text : warningAbout(`With ${this.nameStep(value)}`, text))),
+    );
+    return [...new Set(named)];
+  }
+
+  private nameStep(value: number): string {
+    return this.sweep.names?.[value] ?? formatSweepStep(this.sweep.of, value);
   }
 
   /** Runs one sweep step, and returns the measurements of each lock and baseline. Empty if the step was interrupted. */
@@ -211,15 +233,17 @@ class SweepRecorder {
     const whole = this.sweep.planOf(step);
     const plan = step.checksCapacity ? { ...whole, rounds: whole.rounds.slice(0, 1) } : whole;
     // A real round at a high rate has tens of thousands of jobs, so each round is judged separately to bound memory.
-    const isWhole = this.tools.virtual || isSweptUnderFaults(this.sweep.of);
+    const isWhole = this.tools.virtual || !isSweepOfLoad(this.sweep.of);
     const parts = isWhole ? [plan] : plan.rounds.map((round) => ({ ...plan, rounds: [round] }));
     const points: SweepPoint[] = [];
     let result: LockResult | undefined;
     for (const part of parts) {
       result = await this.runPart(part, step);
       if (!result) return [];
-      for (const { name, lock, role, givenTtlMs, rounds } of result.arms)
-        points.push({ name, lock, role, givenTtlMs, value, roundMs, rounds, ...mergeRoundMetrics(rounds) });
+      for (const { name, lock, role, givenTtlMs, rounds } of result.arms) {
+        const servers = this.sweep.names && summariseServers(this.nameStep(value), result, name);
+        points.push({ name, lock, role, givenTtlMs, value, roundMs, rounds, servers, ...mergeRoundMetrics(rounds) });
+      }
     }
     const limits = { of: this.sweep.of, assertions: this.tools.assertions };
     return result ? judgeSweepStep(mergeSweepPoints(points), result, limits) : [];
@@ -229,7 +253,7 @@ class SweepRecorder {
     const { run, io, recordPart } = this.tools;
     const folder = openRunFolder(await run.temporaryFolder(), run.folder.id);
     try {
-      const result = await recordPart(plan, folder, this.withStepInProgress(step));
+      const result = await recordPart(plan, step, folder, this.withStepInProgress(step));
       if (io.signal.aborted) return undefined;
       if (this.sweep.choosesTtl && !step.confirmation) return result;
       const { properties, findings, warnings, doubts } = result;
@@ -250,7 +274,7 @@ class SweepRecorder {
 
   private withStepInProgress({ value, confirmation, checksCapacity }: SweepStep): CommandIo {
     const { io } = this.tools;
-    const { of, values } = this.sweep;
+    const { values } = this.sweep;
     const listed = values?.includes(value) ? ` (${values.indexOf(value) + 1} of ${values.length})` : "";
     const place = confirmation
       ? ` (confirmation ${confirmation} of ${CONFIRMATIONS})`
@@ -260,7 +284,7 @@ class SweepRecorder {
     const update: CommandIo["progress"]["update"] = (state) =>
       io.progress.update({
         ...state,
-        phase: `${formatSweepStep(of, value)}${place}, ${state.phase}`,
+        phase: `${this.nameStep(value)}${place}, ${state.phase}`,
         elapsedMs: performance.now() - this.startedMs,
         totalMs: undefined,
       });

@@ -7,7 +7,7 @@ import { benchmarkDurationFactor } from "../../lock/benchmark/phase.ts";
 import { hasFixedLockKey } from "../../lock/call/call.ts";
 import type { MatrixLock } from "../../lock/matrix/cells.ts";
 import type { LockOptionValues } from "../../lock/options.ts";
-import { isSweptUnderFaults } from "../../results/lock-schema.ts";
+import { isSweepOfLoad, isSweepOfServers } from "../../results/lock-schema.ts";
 import { LOCK_TESTS, type LockTest, type LockTestName, OPTIONAL_LOCK_TESTS } from "../../results/lock-tests.ts";
 
 export const BENCHMARKS = ["latency", "throughput"] as const;
@@ -38,13 +38,15 @@ const isShortBenchmark = (run: RunFacts): string | false =>
 
 /** The first rule that skips a test gives the reason. */
 const SKIP_RULES: readonly SkipRule[] = [
-  // The rounds of these runs are benchmarks themselves. A sweep under faults also judges its duplicates.
+  // The rounds of a sweep of the load are benchmarks themselves. Other sweeps also judge their duplicates, and only
+  // other servers change what the benchmarks measure.
+  { skips: LOCK_TESTS, reason: ({ values }) => isSweepOfLoad(values.sweep?.of) && "--sweep" },
   {
-    skips: LOCK_TESTS,
-    reason: ({ values: { sweep } }) => sweep !== undefined && !isSweptUnderFaults(sweep.of) && "--sweep",
+    skips: BENCHMARKS,
+    reason: ({ values: { sweep } }) => sweep !== undefined && !isSweepOfServers(sweep.of) && "--sweep",
   },
   {
-    skips: LOCK_TESTS.filter((name) => name !== "duplicates"),
+    skips: LOCK_TESTS.filter((name) => !["duplicates", ...BENCHMARKS].includes(name)),
     reason: ({ values }) => values.sweep !== undefined && "--sweep",
   },
   // A long run watches for leaks under any load.

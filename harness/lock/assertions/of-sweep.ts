@@ -6,7 +6,7 @@ import { isWithinLimit } from "../../results/figures/assertion.ts";
 import { findDecidingRow, judgeReading } from "../../results/figures/judged-assertion.ts";
 import { lockFigures } from "../../results/figures/lock.ts";
 import { collectLockMeasurements } from "../../results/figures/lock-figure.ts";
-import type { LockResult, ParameterSweep, SweepPoint } from "../../results/lock-schema.ts";
+import { isSweepOfServers, type LockResult, type ParameterSweep, type SweepPoint } from "../../results/lock-schema.ts";
 import { groupSweepPointsByLock } from "../../results/sweep.ts";
 import type { LockAssertion } from "./assertion.ts";
 import { judgeAssertion } from "./judge.ts";
@@ -48,7 +48,10 @@ export function judgeSweep(
       const rows = judged.flatMap(({ value, assertions = [] }) =>
         assertions
           .filter(({ text }) => text === assertion.text)
-          .map((row) => ({ ...row, message: `At ${nameStep(value)}: ${row.message}` })),
+          .map((row) => ({
+            ...row,
+            message: `${isSweepOfServers(sweep.of) ? "With" : "At"} ${nameStep(value)}: ${row.message}`,
+          })),
       );
       return findDecidingRow(rows) ?? [];
     });

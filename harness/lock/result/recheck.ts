@@ -54,7 +54,7 @@ export async function recheckStoredRun(
         ]
       : [];
   const ofSweep = stored.sweep
-    ? ["A sweep stores the history of only one load level, so the other levels cannot be rechecked"]
+    ? ["A sweep stores the history of only one load level or setting, so the others cannot be rechecked"]
     : [];
   const doubts = [...ofParts, ...ofSweep, ...(stored.doubts ?? [])];
   const gap = interrupted === undefined ? explainIncompleteHistory(run) : undefined;

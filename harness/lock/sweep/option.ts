@@ -1,7 +1,8 @@
 import { didYouMean } from "../../core/config/nearest.ts";
-import { durationParser, flagName, integerParser, type OptionValueParser } from "../../core/config/option.ts";
+import { durationParser, flagName, integerParser, type OptionValueParser, oneOf } from "../../core/config/option.ts";
 import { parseDurationMs, parseRate, UnitError } from "../../core/config/units.ts";
-import { SWEPT_OPTIONS, type SweptOption } from "../../results/lock-schema.ts";
+import { topologyNames } from "../../redis/topologies/shapes.ts";
+import { isSweepOfServers, SWEPT_OPTIONS, type SweptOption } from "../../results/lock-schema.ts";
 
 /** The value of `--sweep`. */
 export interface ParsedSweepOption {
@@ -11,6 +12,8 @@ export interface ParsedSweepOption {
    * looks for the highest sustained rate, or the shortest safe TTL.
    */
   values: readonly number[] | undefined;
+  /** The topologies or paths of a sweep of the servers, in the user's order. `values` are then their indexes. */
+  names?: readonly string[];
 }
 
 export const MAX_WORKERS = 64;
@@ -27,7 +30,7 @@ function parsePerSecond(text: string): number {
 
 const parsePositiveMs = durationParser().parse;
 
-const SYNTAX: Readonly<Record<SweptOption, [parse: (text: string) => number, example: string]>> = {
+const SYNTAX: Readonly<Record<SweptOption, [parse: (text: string) => number | string, example: string]>> = {
   rate: [parsePerSecond, "100/s,200/s,400/s"],
   workers: [integerParser({ max: MAX_WORKERS }).parse, "1,2,4,8"],
   concurrency: [integerParser({ max: MAX_CONCURRENCY }).parse, "1,4,16"],
@@ -43,6 +46,8 @@ const SYNTAX: Readonly<Record<SweptOption, [parse: (text: string) => number, exa
   jitter: [parseDurationMs, "0,10ms,100ms"],
   pause: [parseDurationMs, "0,2s,10s"],
   clockOffset: [(text) => parseDurationMs(text, { signed: true }), "-1min,0,1min"],
+  topology: [oneOf(...topologyNames).parse, "sentinel,cluster"],
+  redisBin: [(path) => path, "/opt/redis/bin,/opt/valkey/bin"],
 };
 
 /** Makes an option that takes one value refer to `--sweep` when it is given a list. */
@@ -68,11 +73,12 @@ export const sweepOptionType: OptionValueParser<ParsedSweepOption> = {
     if (list === undefined && (of === "rate" || of === "ttl")) return { of, values: undefined };
     const [parse, example] = SYNTAX[of];
     const texts = list?.split(",") ?? [];
-    const values = texts.filter((text) => text.trim() !== "").map((text) => parse(text));
+    const values = texts.filter((text) => text.trim() !== "").map((text) => parse(text.trim()));
     if (values.length < Math.max(2, texts.length))
       throw new UnitError(`it needs two or more comma-separated values, such as ${flagName(of)}=${example}.`);
     const twice = texts.find((_, index) => values.indexOf(values[index]!) !== index);
     if (twice !== undefined) throw new UnitError(`${twice.trim()} is in the list twice. Remove one.`);
-    return { of, values: values.sort((a, b) => a - b) };
+    if (isSweepOfServers(of)) return { of, values: [...values.keys()], names: values.map(String) };
+    return { of, values: values.map(Number).sort((a, b) => a - b) };
   },
 };

@@ -19,6 +19,8 @@ export interface PlannedSweep {
   of: SweptOption;
   /** The values to sweep. If undefined, the rate rises until the backlog grows. */
   values: readonly number[] | undefined;
+  /** In a sweep of the servers: the topology or the binary's path that each value stands for. */
+  names?: readonly string[] | undefined;
   /**
    * True if Holdfast chose the values, to find the shortest safe TTL. Some are meant to fail, so only the confirmations
    * are judged.
