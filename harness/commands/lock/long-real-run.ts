@@ -86,7 +86,7 @@ class LongRealRun {
     this.io = io;
     this.totals = new LongRunTotals(plan, parts.count);
     this.limits = new LimitWatch(request.assertions ?? []);
-    this.follower = new JournalFollower(plan);
+    this.follower = new JournalFollower(plan, request.metrics?.live);
     this.growth = includesTest(request.tests, "leaks") ? new GrowthWatch(plan) : undefined;
     const roundsPerPart = runsArmsConcurrently(plan, request) ? 1 : plan.arms.length;
     this.totalMs = parts.count * roundsPerPart * (plan.roundMs + BEYOND_LOAD_MS);
@@ -216,6 +216,8 @@ class LongRealRun {
     this.follower.follow(folder.path, plan, new Map(arms.map(({ name, jobs }) => [name, jobs.duplicated])));
     try {
       await rig.play(plan, folder.path);
+      // The live metrics need the round's last events, before its journals are merged.
+      this.showProgress();
       const isCutShort = rig.signal.aborted;
       const memory = isCutShort ? undefined : await rig.readMemory();
       this.memory = memory;
@@ -321,7 +323,6 @@ class LongRealRun {
     // Reading a journal of `--rate max` would take processor time from what it measures.
     const isTimed = request.plan.load.kind === "max";
     const live = isTimed ? undefined : this.follower.read();
-    request.metrics?.showFaults(live?.faults ?? []);
     this.io.progress.update({
       phase: this.activity,
       done: `round ${formatNumber(Math.min(totals.done + 1, totals.planned))} of ${formatNumber(totals.planned)}`,

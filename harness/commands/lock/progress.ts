@@ -45,14 +45,14 @@ export function showLockProgress(
   let benchmark: string | undefined;
   let hasBegun = false;
   const isWarmedUp = plan.load.kind === "max";
-  // Rounds without faults are timed, so nothing reads their journals while they run.
-  const follower = isPerformanceOnly(plan) ? undefined : new JournalFollower(plan);
+  // Rounds without faults are timed, so their journals are read only if the user asked for live metrics.
+  const isFollowed = !isPerformanceOnly(plan) || (metrics !== undefined && plan.load.kind !== "max");
+  const follower = isFollowed ? new JournalFollower(plan, metrics?.live) : undefined;
   follower?.follow(folder, plan);
 
   function describeStep(): Pick<ProgressState, "phase" | "done" | "figures"> {
     const isRunning = benchmark === undefined && hasBegun && rounds.done < rounds.total;
     const live = isRunning ? follower?.read() : undefined;
-    metrics?.showFaults(live?.faults ?? []);
     if (benchmark !== undefined) return { phase: benchmark };
     if (!hasBegun)
       return { phase: isWarmedUp ? "starting and warming up the workers" : "starting servers and workers" };
@@ -77,7 +77,10 @@ export function showLockProgress(
     at({ phase, total }) {
       hasBegun = true;
       rounds.total = total;
-      if (phase === "end") rounds.done += 1;
+      if (phase !== "end") return;
+      rounds.done += 1;
+      // The last round's journals are merged before the next regular read.
+      if (metrics) follower?.read();
     },
     atBenchmark(name, arm) {
       benchmark = `measuring the ${name} of ${arm}`;

@@ -12,7 +12,7 @@ import { runLockInVirtualTime } from "./virtual-run.ts";
 export async function recordLockRun(request: LockRequest, io: CommandIo): Promise<RecordedRun<LockResult>> {
   if (!request.metricsAddress) return await recordAndJudge(request, io);
   const { MetricsServer } = await import("../../lock/run/prometheus.ts");
-  const metrics = await MetricsServer.start(request.metricsAddress);
+  const metrics = await MetricsServer.start(request.metricsAddress, request.plan);
   try {
     io.progress.announce(`Metrics: ${metrics.url}`);
     const recorded = await recordAndJudge({ ...request, metrics }, io);

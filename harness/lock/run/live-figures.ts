@@ -1,4 +1,5 @@
-// Follows the journals of running rounds, for the progress line. The workers do nothing for it, and no verdict uses it.
+// Follows the journals of running rounds, for the progress line and the live metrics. The workers do nothing for it,
+// and no verdict uses it.
 import { closeSync, openSync, readSync, statSync } from "node:fs";
 import { basename } from "node:path";
 import type { FaultDetail, HistoryEvent } from "../../contracts/history.ts";
@@ -20,6 +21,15 @@ export interface LiveFigures {
   faults: readonly string[];
 }
 
+/** Is told of each event once, as the follower reads it. The faults are those of the plan's first lock. */
+export interface JournalListener {
+  onJob(arm: string): void;
+  onDuplicate(arm: string): void;
+  onAcquire(lock: string, tookMs: number): void;
+  onFault(name: string): void;
+  onActiveFaults(names: readonly string[]): void;
+}
+
 /** Enough acquires for a p99. */
 const LATEST_ACQUIRES = 2_000;
 
@@ -32,10 +42,12 @@ interface Load {
 }
 
 export class JournalFollower {
+  private readonly locks: readonly string[];
   private readonly lock: string | undefined;
+  private readonly listener: JournalListener | undefined;
   private readonly duplicates: Map<string, number>;
   private readonly acquiresMs: number[] = [];
-  private readonly faults = new Map<string, string>();
+  private readonly faults = new Map<string, { name: string; isActive: boolean; interrupts: boolean }>();
   private readonly offsets = new Map<string, number>();
   /** For each job of each lock: its first execution, or null once it has run twice. */
   private readonly executions = new Map<string, string | null | undefined>();
@@ -43,8 +55,10 @@ export class JournalFollower {
   private readonly loads = new Map<number, Load>();
   private source: { folder: string; plan: LockPlan } | undefined;
 
-  constructor({ arms }: LockPlan) {
-    this.lock = arms.find(({ role }) => role === "lock")?.name;
+  constructor({ arms }: LockPlan, listener?: JournalListener) {
+    this.locks = arms.filter(({ role }) => role === "lock").map(({ name }) => name);
+    this.lock = this.locks[0];
+    this.listener = listener;
     this.duplicates = new Map(arms.map(({ name }) => [name, 0]));
   }
 
@@ -72,6 +86,8 @@ export class JournalFollower {
       if (event && this.duplicates.has(event.arm)) this.count(event);
     }
     this.acquiresMs.splice(0, this.acquiresMs.length - LATEST_ACQUIRES);
+    const active = [...this.faults.values()].filter(({ isActive }) => isActive);
+    this.listener?.onActiveFaults(active.map(({ name }) => name));
     const loads = [...this.loads.values()];
     const loadMs = sum(loads, ({ startedAtMs }) => Math.min(plan.roundMs, performance.now() - startedAtMs));
     const jobs = sum(loads, (load) => load.jobs);
@@ -79,7 +95,7 @@ export class JournalFollower {
       jobsPerMinute: jobs === 0 ? undefined : (60_000 * jobs) / Math.max(1_000, loadMs),
       acquiresMs: this.acquiresMs,
       duplicates: this.duplicates,
-      faults: [...new Set(this.faults.values())],
+      faults: [...new Set(active.filter(({ interrupts }) => interrupts).map(({ name }) => name))],
     };
   }
 
@@ -98,28 +114,41 @@ export class JournalFollower {
   private count(event: HistoryEvent): void {
     const { op, arm, round, outcome, detail } = event;
     if (op === "effect" && outcome !== "fenced") this.countEffect(event);
+    if (op === "acquire" && this.locks.includes(arm)) this.countAcquire(arm, Number(detail?.tookNs) / 1e6);
     if (arm !== this.lock) return;
-    if (op === "acquire") this.acquiresMs.push(Number(detail?.tookNs) / 1e6);
     if (op === "round" && outcome === "load-start") this.loadOf(round);
     if (op === "fault") this.countFault(event);
+  }
+
+  private countAcquire(arm: string, tookMs: number): void {
+    if (Number.isNaN(tookMs)) return;
+    this.listener?.onAcquire(arm, tookMs);
+    if (arm === this.lock) this.acquiresMs.push(tookMs);
   }
 
   private countEffect({ arm, round, job, execution }: HistoryEvent): void {
     const key = `${arm}\n${job}`;
     if (!this.executions.has(key)) {
       this.executions.set(key, execution);
+      this.listener?.onJob(arm);
       if (arm === this.lock) this.loadOf(round).jobs += 1;
     } else if (![null, execution].includes(this.executions.get(key))) {
       this.executions.set(key, null);
+      this.listener?.onDuplicate(arm);
       this.duplicates.set(arm, (this.duplicates.get(arm) ?? 0) + 1);
     }
   }
 
   private countFault({ round, outcome, error, detail }: HistoryEvent): void {
     const { id, name = "", effects = {}, doneAtNs } = detail as Partial<FaultDetail>;
-    const isActive = outcome === "inject" && error === undefined && doneAtNs === undefined;
-    if (isActive && isInterruptingFault({ effects })) this.faults.set(`${round} ${id}`, name);
-    else this.faults.delete(`${round} ${id}`);
+    const key = `${round} ${id}`;
+    const isInjected = outcome === "inject" && error === undefined;
+    if (!this.faults.has(key)) {
+      if (!isInjected) return;
+      this.listener?.onFault(name);
+    }
+    const isActive = isInjected && doneAtNs === undefined;
+    this.faults.set(key, { name, isActive, interrupts: isInterruptingFault({ effects }) });
   }
 
   private loadOf(round: number): Load {
