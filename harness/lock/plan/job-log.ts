@@ -36,7 +36,8 @@ export function parseJobLog(text: string, roles: readonly ColumnRole[]): JobLog 
   const reader = new RowReader(roles);
   if (/^\s*\[/.test(text))
     throw new UnitError("it is a JSON array. Write one job on each line: jq -c '.[]' does that.");
-  if (/^\s*\{/.test(text)) readJsonLines(text, reader);
+  // A comment or a Markdown fence must not make JSON lines look like CSV.
+  if (/^\s*(?:(?:\/\/|#|`).*\n\s*)?\{/.test(text)) readJsonLines(text, reader);
   else readCsv(text, reader);
   if (reader.log.timesMs.length < 2) throw new UnitError("it needs at least two jobs.");
   return reader.log;
@@ -54,16 +55,39 @@ function readJsonLines(text: string, reader: RowReader): void {
   }
 }
 
+const findDelimiter = (line: string): string =>
+  ["\t", ";", ",", "|"].find((one) => line.replace(/"[^"]*"/g, "").includes(one)) ?? ",";
+
+const looksLikeJob = (cells: readonly string[]): boolean =>
+  /^\d/.test(cells[0]!) || cells.some((cell) => /^\d{4}/.test(cell));
+
+const toPlainName = (name: string): string => name.toLowerCase().replace(/[^a-z0-9]/g, "");
+
+const MAX_TITLE_LINES = 10;
+
+/** Finds the first line of the table. A title, or a heading that spans several columns, may come before the header. */
+function findTable(text: string): { line: number; delimiter: string } {
+  const lines = text.split("\n", MAX_TITLE_LINES + 1);
+  for (const [index, line] of lines.entries()) {
+    if (line.startsWith("#")) continue;
+    const delimiter = findDelimiter(line);
+    const cells = line.split(delimiter).map(toPlainName);
+    if (looksLikeJob(cells)) break;
+    if (cells.some((cell) => COLUMN_NAMES.time.test(cell))) return { line: index + 1, delimiter };
+  }
+  return { line: 1, delimiter: findDelimiter(/^(?!#).*\w.*/m.exec(text)?.[0] ?? "") };
+}
+
 function readCsv(text: string, reader: RowReader): void {
   // Spreadsheets may name their separator in a first line.
   const named = /^sep=(.)\n/.exec(text)?.[1];
-  const firstLine = /^(?!#).*\w.*/m.exec(text)?.[0].replace(/"[^"]*"/g, "") ?? "";
-  const delimiter = named ?? ["\t", ";", ",", "|"].find((one) => firstLine.includes(one)) ?? ",";
+  const table = findTable(text);
+  const delimiter = named ?? table.delimiter;
   reader.mayGroupWithPoints = delimiter === ";";
   let width = 0;
   function addRow(cells: string[]): void {
     const isFirst = reader.columns === undefined;
-    const isHeader = isFirst && !/^\d/.test(cells[0]!) && !cells.some((cell) => /^\d{4}/.test(cell));
+    const isHeader = isFirst && !looksLikeJob(cells);
     reader.columns ??= isHeader ? findColumns(cells, reader.roles) : assumeColumns(cells, reader.roles);
     if (isFirst) width = cells.length;
     if (cells.slice(width).some((cell) => cell !== ""))
@@ -73,7 +97,7 @@ function readCsv(text: string, reader: RowReader): void {
   try {
     parse(text, {
       delimiter,
-      from_line: named ? 2 : 1,
+      from_line: Math.max(named ? 2 : 1, table.line),
       comment: "#",
       comment_no_infix: true,
       trim: true,
@@ -105,7 +129,7 @@ function findColumns(
   roles: readonly ColumnRole[],
   fields: readonly Column["field"][] = [...names.keys()],
 ): Columns {
-  const plain = names.map((name) => name.toLowerCase().replace(/[^a-z0-9]/g, ""));
+  const plain = names.map(toPlainName);
   const hasUnknown = plain.some((name) => name && !Object.values(COLUMN_NAMES).some((known) => known.test(name)));
   const entries = roles.map((role): [ColumnRole, Column | undefined] => {
     const [index, other] = [...plain.keys()].filter((at) => COLUMN_NAMES[role].test(plain[at]!));

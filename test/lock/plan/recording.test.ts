@@ -21,6 +21,8 @@ test.each([
   "time,key,duration_ms\n2027-01-09T08:00:00Z,a,40\n2027-01-09T09:00:01.250+01:00,a,1.5\n",
   '\nKey;Duration (s);Timestamp;Note\n\n"a;b";0,0015;2027-01-09 08:00:01,25;x\n;;;\n"a;b";0,04;2027-01-09 08:00:00;\n',
   "1799481600\ta\t40ms\n1799481601.25\ta\t1.5ms",
+  "Jobs, as exported\n\nDetails;;Values\ntime;key;duration_ms\n1799481600;a;40\n1799481601,25;a;1,5",
+  "1799481600,start,40ms\n1799481601.25,start,1.5ms",
   "offset_ms,key,duration_us\n500,a,40000\n1750,a,1.5E+03",
   '{"ts":1799481600000,"key":7,"durationMs":40}\n\n{"ts":1799481601250,"key":7,"durationMs":1.5}\n',
 ])("each form of a log gives the same jobs: %j", (text) => {
@@ -42,6 +44,8 @@ test.each([
   ["time;duration_ms\n1799481600;1.500", "is ambiguous"],
   ["1799481600,40", "Add a header"],
   ['{"time":1799481600,"key":"a"}\n{"time":1799481601}', "line 2: the key is missing"],
+  ['// exported\n{"time":1799481600}', "line 1: each line must be one JSON object"],
+  ["Jobs\ntime,key\n1799481600,a\nTotal,1", "line 4: the time is not valid"],
   ["time,key\n", "at least two jobs"],
 ])("an unclear log is refused: %j", (text, message) => {
   expect(() => read(text)).toThrow(message);
