@@ -86,12 +86,12 @@ test("a lock that issues its fencing token after SET can give the earlier holder
 test("a Redlock without the validity check grants a lock whose keys have already expired", async () => {
   const lock = await make("broken-redlock-without-validity", relay.port);
   const replies = relay.holdReplies();
+  await redis.client.config("RESETSTAT");
   const acquire = lock.acquire("k", 100, unaborted);
   await until(
-    () => redis.client.exists("test:lock:k"),
-    (keys) => keys === 1,
+    () => redis.client.info("stats"),
+    (stats) => stats.includes("expired_keys:1\r"),
   );
-  await gone("test:lock:k");
   replies.pass();
   granted(await acquire);
   expect(await redis.client.exists("test:lock:k")).toBe(0);

@@ -100,18 +100,18 @@ describe.each(queues)("the queue adapter %s", (name, queue) => {
     const finished = new Promise<void>((resolve) => {
       finish = resolve;
     });
-    const { events } = await start({ lockDurationMs: 300, stalledIntervalMs: 60_000 }, async ({ ack }) => {
+    const { events } = await start({ lockDurationMs: 2_000, stalledIntervalMs: 60_000 }, async ({ ack }) => {
       await finished;
       await ack().catch(() => {});
     });
-    let least = 300;
+    // Only a renewal gives the key a TTL again, however late that comes.
+    await until(
+      () => redis.client.persist(LOCK),
+      (removed) => removed === 1,
+    );
     await until(
       () => redis.client.pttl(LOCK),
-      (pttl) => {
-        const isRenewed = pttl > least;
-        if (pttl > 0) least = Math.min(least, pttl);
-        return isRenewed;
-      },
+      (pttl) => pttl > 0,
     );
     await redis.client.set(LOCK, "another worker's", "PX", 60_000);
     await until(

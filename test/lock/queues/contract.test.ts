@@ -56,7 +56,12 @@ describe.each(queueRegistry)("the built-in queue $name", ({ module }) => {
   ): Promise<QueueConsumer> {
     const consumer = queue.createConsumer(context(overrides));
     closing.push(consumer);
-    await consumer.start(handler);
+    // The queue looks empty before the last acknowledgement has its reply, so the end of a test may cut that off.
+    await consumer.start((delivery) =>
+      handler(delivery).catch((error) => {
+        if (closing.includes(consumer)) throw error;
+      }),
+    );
     return consumer;
   }
 
@@ -97,15 +102,18 @@ describe.each(queueRegistry)("the built-in queue $name", ({ module }) => {
     const producer = await produce(...Array.from({ length: 12 }, (_, index) => `job${index}`));
     let running = 0;
     let most = 0;
+    const full = Promise.withResolvers<void>();
     await consume(
       async ({ ack }) => {
         running += 1;
         most = Math.max(most, running);
+        if (running === 3) full.resolve();
+        await full.promise;
         await new Promise((resolve) => setTimeout(resolve, 20));
         running -= 1;
         await ack();
       },
-      { concurrency: 3 },
+      { concurrency: 3, visibilityMs: 600_000 },
     );
     await until(() => producer.depth(), isEmpty);
     expect(most).toBe(3);
@@ -134,7 +142,7 @@ describe.each(queueRegistry)("the built-in queue $name", ({ module }) => {
         await finished;
         await ack();
       },
-      { concurrency: 1 },
+      { concurrency: 1, visibilityMs: 600_000 },
     );
     await until(
       () => producer.depth(),
