@@ -1,10 +1,14 @@
 import { setFlagsFromString } from "node:v8";
 import { runInNewContext } from "node:vm";
 
+/** It is fetched only once, because each new context stays on the heap for a while. */
+let collect: (() => void) | undefined;
+
 /** Runs a full garbage collection, in a process that was started without `--expose-gc`. */
 export function collectGarbage(): void {
   setFlagsFromString("--expose-gc");
-  runInNewContext("gc()");
+  collect ??= runInNewContext("gc") as () => void;
+  collect();
 }
 
 /** Keeps V8's young generation at its size. Otherwise it grows by tens of megabytes, to make collections rarer. */

@@ -18,7 +18,7 @@ import { checkRegistry, sortBySeverity } from "./checks/registry.ts";
 import { crossSlotWarnings } from "./cluster-warnings.ts";
 import { judgeLock, type LockCheckResults, listNotGuaranteed } from "./judge.ts";
 import { judgeFailureTrials, listUntestedFailureCases, roundsOfPlan } from "./judge-trials.ts";
-import { judgeLongUse } from "./leaks/judge.ts";
+import { judgeLongUse, withoutEvictedScripts } from "./leaks/judge.ts";
 import { jobHandlerKindOf } from "./plan/plain-handler.ts";
 import { buildLockAdvice } from "./result/advice.ts";
 import { computeLockOrBaselineMetrics } from "./result/arm-figures.ts";
@@ -86,7 +86,8 @@ interface RunOptions extends SearchAndBenchmarkResults {
 }
 
 /** Judges a run that has just ended, and makes its result. */
-export function resultOfRun(run: CheckedRun, meta: LockRunMeta, options: RunOptions): LockResult {
+export function resultOfRun(run: CheckedRun, meta: LockRunMeta, given: RunOptions): LockResult {
+  const options = { ...given, leaks: withoutEvictedScripts(given.leaks ?? [], meta.environment.redis?.version) };
   const judged = judgeRun(run, options);
   const warnings = [
     ...(meta.warnings ?? []),

@@ -6,7 +6,7 @@ export const LEAK_CLASSES = {
   "hygiene: leaked keys": {
     title: "The lock leaks keys in Redis",
     why: NEVER_REMOVED,
-    fix: "Remove the entry on every path out of the call, or give its key a TTL. Trim a log to a fixed length.",
+    fix: "Remove the entry on every path out of the call, or give its key a TTL. Trim a log to a fixed length, because a TTL that each call renews never ends.",
   },
   "hygiene: leaked timers": {
     title: "The lock leaks timers",
@@ -26,7 +26,12 @@ export const LEAK_CLASSES = {
   "hygiene: leaked heap": {
     title: "The lock leaks memory",
     why: "Garbage collection did not reclaim it.",
-    fix: "Look for a map, a list or a listener that gains an entry in each call. Remove the entry when the call ends.",
+    fix: "Look for a map or a list that gains an entry in each call, and remove the entry when the call ends. `then` and `Promise.race` also add one to a promise that never settles.",
+  },
+  "hygiene: exhausted": {
+    title: "The lock stops working after many calls",
+    why: "Redis was healthy by then, the key was free, and the same calls had worked before.",
+    fix: "Look for something that these calls take and do not return, such as a permit or a slot of a pool. Return it in a `finally` block.",
   },
 } as const satisfies Record<string, FindingClass>;
 

@@ -5,15 +5,15 @@ import { sourceExcerptSchema } from "./common-schema.ts";
 export const LEAKED_RESOURCES = ["keys", "timers", "listeners", "connections", "heap"] as const;
 
 /** The kinds of call that the leak test makes. */
-const CALL_KINDS = ["success", "throw", "wait", "refusal", "long job"] as const;
+const CALL_KINDS = ["success", "throw", "wait", "refusal", "long job", "same name", "error", "reconnect"] as const;
 
 /** Something that never ends by itself, and that grows with the number of calls. */
 const leakSchema = z.object({
   resource: z.enum(LEAKED_RESOURCES),
   /** What was counted. Members and scripts count as keys, subscriptions as listeners, and open files as connections. */
   what: z.enum([...LEAKED_RESOURCES, "members", "scripts", "subscriptions", "files", "threads"]),
-  /** The calls that leak. Absent in a long run, whose calls are mixed. */
-  kind: z.enum(CALL_KINDS).optional(),
+  /** The calls that leak. Absent in a long run, which counts jobs. */
+  kind: z.enum([...CALL_KINDS, "mixed"]).optional(),
   /** How many each call leaves. For the heap, in bytes. */
   perCall: z.number(),
   /** How many were added during how many calls. */
@@ -52,8 +52,13 @@ const leakTestSchema = z.object({
   trimmed: z.array(z.string()).optional(),
   /** What was not tested, each with its reason. */
   gaps: z.array(z.string()),
-  /** Set if the lock worked at first, and then stopped. */
+  /** Set if the test could not decide. */
   doubt: z.string().optional(),
+  /** Set if the lock worked at first, and then no longer gave out a free key. It says after which calls. */
+  exhaustion: z.string().optional(),
+  /** The command with which a call reads all keys of the database, and how often it does. */
+  scan: z.object({ command: z.string(), perCall: z.number() }).optional(),
+  hasWatchedHeap: z.boolean().optional(),
   /** The resources whose growth a long run has judged. */
   inLongRun: z.array(z.enum(LEAKED_RESOURCES)).optional(),
 });
@@ -66,6 +71,8 @@ const waiterFiguresSchema = z.object({
   /** The share of grants that went to a caller although another had waited for longer. */
   overtakingShare: z.number().optional(),
   longestWaitMs: z.number().optional(),
+  /** The commands of all callers for each grant, if a crowd asks for one key at once. */
+  commandsPerGrant: z.number().optional(),
   /** Set if a waiter expected a notification, and slept although the key was free. */
   lostWakeUp: z
     .object({
@@ -96,6 +103,6 @@ export type WaiterFigures = z.infer<typeof waiterFiguresSchema>;
 export function readLeakPerCall(test: LeakTest | undefined, resource: Leak["resource"]): number | undefined {
   const rates = test?.found.flatMap((leak) => (leak.resource === resource ? leak.perCall : [])) ?? [];
   if (rates.length > 0) return Math.max(...rates);
-  const isCounted = test?.inLongRun?.includes(resource) || (resource !== "heap" && test?.calls && !test.doubt);
-  return isCounted ? 0 : undefined;
+  const isSimulated = resource === "heap" ? test?.hasWatchedHeap : test?.calls && !test.doubt && !test.exhaustion;
+  return isSimulated || test?.inLongRun?.includes(resource) ? 0 : undefined;
 }

@@ -1,6 +1,6 @@
 // Words a leak: where it comes from, its rate, and when it reaches a limit.
 import { formatNanoseconds } from "../core/words.ts";
-import type { CallKind, KeptKeys, Leak } from "./leak-schema.ts";
+import type { CallKind, KeptKeys, Leak, LeakTest } from "./leak-schema.ts";
 
 const GIGABYTE = 1e9;
 /** The default of Redis's `maxclients`. */
@@ -8,17 +8,21 @@ const MAX_CLIENTS = 10_000;
 /** The heap that one takes on Node 26 with an empty callback, measured with `process.memoryUsage`. */
 const MIN_HEAP_BYTES = { timers: 200, listeners: 100 } as const;
 
-export const CALLS_OF_KIND: Readonly<Record<CallKind, string>> = {
+export const CALLS_OF_KIND: Readonly<Record<CallKind | "mixed", string>> = {
   success: "successful calls",
   throw: "calls whose job threw",
   wait: "calls that waited",
   refusal: "refused calls",
   "long job": "calls with a long job",
+  "same name": "calls for one name",
+  error: "calls that got an error from Redis",
+  reconnect: "calls after a lost connection",
+  mixed: "calls of all kinds",
 };
 
 const NOUNS: Readonly<Record<Leak["what"], string>> = {
   keys: "keys without a TTL",
-  members: "members of one key without a TTL",
+  members: "members of one key that never expires",
   scripts: "scripts",
   timers: "timers",
   listeners: "listeners on one emitter",
@@ -64,20 +68,30 @@ function describeRate(leak: Leak): string {
     : `${formatCount(perCall)} per ${unitOf(leak)}`;
 }
 
-export function describeLeak(leak: Leak, callsPerMinute: number): string {
-  const { what, kind, calls, grewBy, command, place, perCall } = leak;
+export const isEvalScriptLeak = ({ what, command }: Leak): boolean => what === "scripts" && command === "EVAL";
+
+export function describeGrowth(leak: Leak): string {
+  const { what, kind, calls, grewBy, command, place } = leak;
   const amount = what === "heap" ? `${formatBytes(grewBy)} of heap` : `${formatCount(grewBy)} ${NOUNS[what]}`;
   const made = `${formatCount(calls)} ${kind ? CALLS_OF_KIND[kind] : "jobs of the long run"}`;
   const origin = command ?? place;
+  return `${made} left ${amount}, ${describeRate(leak)}${origin ? `, from ${origin}` : ""}.`;
+}
+
+export function describeLeak(leak: Leak, callsPerMinute: number): string {
   const limit = findLimit(leak);
   return [
-    `${made} left ${amount}, ${describeRate(leak)}${origin ? `, from ${origin}` : ""}.`,
+    describeGrowth(leak),
     limit &&
-      `At ${formatCount(callsPerMinute)} such ${unitOf(leak)}s a minute, ${limit.clause} in ${formatMinutes(limit.count / perCall / callsPerMinute)}.`,
+      `At ${formatCount(callsPerMinute)} such ${unitOf(leak)}s a minute, ${limit.clause} in ${formatMinutes(limit.count / leak.perCall / callsPerMinute)}.`,
+    isEvalScriptLeak(leak) && "Redis evicts such scripts only since 7.4. Pass values in KEYS and ARGV instead.",
   ]
     .filter(Boolean)
     .join(" ");
 }
+
+export const describeScan = ({ command, perCall }: NonNullable<LeakTest["scan"]>): string =>
+  `The lock reads all keys of the database with ${command}, ${perCall < 0.75 ? `once in ${formatCount(1 / perCall)} calls` : "in every call"}. That gets slower with each key in Redis, so production will be slower than this run.`;
 
 /** Says what the keys cost that a lock keeps on purpose. */
 export function describeKeptKeys({ pattern, perCall, bytes, ttlMs }: KeptKeys, callsPerMinute: number): string {

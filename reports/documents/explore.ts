@@ -3,7 +3,7 @@ import type { ExploreResult } from "../../harness/results/explore-schema.ts";
 import type { ReportDocument } from "../document.ts";
 import { appendKeyBlockedDuration, textOfFinding } from "../evidence/describe.ts";
 import { escapeAndTruncate, formatDuration, formatNumber, interruptedHeadline, plural } from "../format.ts";
-import { listKeptKeys, listWaiterNotes } from "../summary/long-use.ts";
+import { listCostsInRedis, listWaiterNotes } from "../summary/long-use.ts";
 
 /** The report of `harness explore`: the warnings, and the faults that the lock tolerates. */
 export function buildExploreReport(result: ExploreResult): ReportDocument {
@@ -50,7 +50,7 @@ export function buildExploreReport(result: ExploreResult): ReportDocument {
       {
         id: "long-use",
         title: "Costs of long use",
-        blocks: [{ list: [...listWaiterNotes(result), ...listKeptKeys(result)] }],
+        blocks: [{ list: [...listWaiterNotes(result), ...listCostsInRedis(result)] }],
       },
       {
         id: "tried",

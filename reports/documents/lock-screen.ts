@@ -12,7 +12,7 @@ import { describeTtl } from "../summary/injected.ts";
 import { locksWithoutBaselines } from "../summary/lock.ts";
 import { explainMissingPeakThroughput } from "../summary/lock-benchmarks.ts";
 import { explainBacklog, lockColumnHeading } from "../summary/lock-figures.ts";
-import { listKeptKeys } from "../summary/long-use.ts";
+import { listCostsInRedis } from "../summary/long-use.ts";
 import { headlineTable } from "./lock-metric-table.ts";
 import { stageTables } from "./lock-stages.ts";
 import { describeLatencyGrowth, describeMemoryUse } from "./long-run.ts";
@@ -72,7 +72,7 @@ export function summariseForTerminal(result: LockResult): TerminalSummary {
     ...explainBacklog(result),
     ...describeLatencyGrowth(result),
     ...describeMemoryUse(result),
-    ...listKeptKeys(result),
+    ...listCostsInRedis(result),
     ...explainMissingPeakThroughput(result),
   ];
   if (result.status === "passed")

@@ -16,7 +16,33 @@ test.each(LEAKS)("%s that leak on the path %s once in %i calls are found", async
   expect(found[0].perCall * every).toBeCloseTo(1, 1);
 });
 
+const IN_THE_FIXTURE = expect.stringMatching(/leaks\.mjs:\d+$/);
+
 test.each([
+  ["subscriptions,kind=wait", { what: "subscriptions", kind: "wait", command: "SUBSCRIBE freed:*" }],
+  ["connections,kind=error", { what: "connections", kind: "error", place: IN_THE_FIXTURE }],
+  ["timers,kind=reconnect", { what: "timers", kind: "reconnect", place: IN_THE_FIXTURE }],
+  ["scripts", { what: "scripts", command: "EVAL" }],
+  ["renewed-log", { what: "members", kind: "success", command: "RPUSH log" }],
+  ["history", { what: "members", kind: "same name", command: "RPUSH past:*" }],
+  ["heap", { what: "heap", place: IN_THE_FIXTURE, perCall: expect.toSatisfy((bytes) => bytes > 700 && bytes < 1_400) }],
+  ["names", { what: "heap", place: IN_THE_FIXTURE }],
+  ["reactions", { what: "heap", place: IN_THE_FIXTURE }],
+])("resource=%s is a leak", async (resource, leak) => {
+  expect((await leaksOf(`resource=${resource}`)).found).toMatchObject([leak]);
+});
+
+test("a call that reads all keys is named", async () => {
+  expect(await leaksOf("keeps=scan")).toMatchObject({ found: [], scan: { command: "KEYS" } });
+});
+
+test.each([
+  ["counted-interval", []],
+  ["renewed-window", []],
+  ["renewed-window,kind=wait", []],
+  ["daily-log", []],
+  ["map-of-an-hour", []],
+  ["signals", []],
   ["pool", []],
   ["pool,every=100", []],
   ["cache", []],
@@ -29,6 +55,6 @@ test.each([
   ["poller", []],
   ["own-emitter", []],
 ])("keeps=%s is no leak", async (keeps, kept) => {
-  const { doubt, ...leaks } = await leaksOf(`keeps=${keeps}`);
-  expect([leaks, doubt]).toMatchObject([{ found: [], gaps: [], kept }, undefined]);
+  const { doubt, exhaustion, ...leaks } = await leaksOf(`keeps=${keeps}`);
+  expect([leaks, doubt ?? exhaustion]).toMatchObject([{ found: [], gaps: [], kept }, undefined]);
 });

@@ -49,7 +49,6 @@ const CONDITIONS: Readonly<Record<Condition, Obstacle>> = {
     "it is measured only for your own lock in JavaScript. Pass one with --lock FILE",
   "full length": ({ plan }) =>
     benchmarkDurationFactor(plan) < 1 && "a short run skips it. Use the default --duration, or a longer one",
-  "long run": ({ isSplit }) => !isSplit && "only a long run watches the heap. Use --duration 10min",
   saturation: ({ values }) =>
     values.redis.length > 0 &&
     !values.allowSaturation &&

@@ -2,7 +2,7 @@
 import type { DirectCalls } from "../virtual/direct-calls.ts";
 import type { ResourceCount } from "./count.ts";
 import { ProcessResources } from "./process-resources.ts";
-import { succeed } from "./steps.ts";
+import { type Step, succeed } from "./steps.ts";
 import { StoredItems } from "./stored-items.ts";
 
 /** Longer than any timer of Node. */
@@ -18,7 +18,7 @@ export class Census implements Disposable {
   /** Whether the lock granted a free key during the last count. */
   isWorking = true;
   longestFiniteTimerMs = 0;
-  private readonly calls: DirectCalls;
+  readonly calls: DirectCalls;
   /** The most firings that a timer has needed in order to end. */
   private neededFirings = 1;
   private knownTimers = 0;
@@ -35,14 +35,17 @@ export class Census implements Disposable {
     this.resources[Symbol.dispose]();
   }
 
-  async count(): Promise<Map<string, ResourceCount>> {
+  /** @param step the kind of call that is being tested */
+  async count(step: Step): Promise<Map<string, ResourceCount>> {
     await this.idle();
     const before = this.countNow();
     // Some locks remove old entries only during a later call. The first may fail, because an idle connection has ended.
     this.calls.beginStep();
     this.isWorking = (await succeed(this.calls)) > 0 || (await succeed(this.calls)) > 0;
+    if (this.isWorking && step !== succeed) await step(this.calls);
     await this.idle();
     const counts = this.countNow();
+    this.stored.forgetRenewals();
     for (const [id, counted] of counts) {
       const own = (this.addedByCounting.get(id) ?? 0) + Math.max(0, counted.count - (before.get(id)?.count ?? 0));
       this.addedByCounting.set(id, own);
@@ -58,6 +61,7 @@ export class Census implements Disposable {
   /** Lets a month pass, and then lets the timers fire until no more of them end. */
   private async idle(): Promise<void> {
     await this.calls.waitExactly(SETTLE_MS);
+    this.stored.prolongRenewedKeys();
     const atFirst = this.resources.listDelaysMs();
     let delaysMs = await this.skip(MONTH_MS);
     const hasNewTimers = delaysMs.length > this.knownTimers;

@@ -1,25 +1,29 @@
 // The leak test. A leak never ends by itself, and grows with the number of calls. So the test repeats each kind of call
 // in a simulation of its own, and counts what is left after an idle period. If a count has risen, it doubles the calls
 // until the count stops rising, as that of a pool or a cache does, or exceeds any usual bound.
+import { basename } from "node:path";
 import type { CallKind, KeptKeys, Leak, LeakTest } from "../../results/leak-schema.ts";
-import { CALLS_OF_KIND } from "../../results/leak-texts.ts";
+import { CALLS_OF_KIND, describeGrowth } from "../../results/leak-texts.ts";
 import { BrokenCallsError, type CalledLock, type DirectCalls, withDirectCalls } from "../virtual/direct-calls.ts";
 import type { WaitBehavior } from "../waiters/observe-wait.ts";
 import { Census } from "./census.ts";
 import type { ResourceCount } from "./count.ts";
-import { listSteps, type Step } from "./steps.ts";
+import { findHeapLeak } from "./heap-leak.ts";
+import { isOnBusyKey, listSteps, type Step } from "./steps.ts";
 import { LARGEST_BOUND } from "./terms.ts";
 
 /** These calls create what a lock needs only once, such as a subscriber's connection. */
 const WARM_UP_CALLS = 20;
 /** The work, in simulated events, for the first count and for all counts of one kind of call. */
-const MAX_EVENTS = { first: 60_000, inAll: 1_500_000 };
+const MAX_EVENTS = { first: 60_000, inAll: 1_600_000 };
 /** More calls are pointless once the run has failed, and the leak would fill this process. */
 const MAX_LEAKED = 4_000;
 /** A step that takes another path so often in a row does not apply to this lock. */
 const MAX_MISSES = 5;
 /** Source lines are recorded until about this many things have leaked, because that is slow. */
 const TRACED_LEAKS = 10;
+/** A rarer scan of the keys belongs to the lock's start, or to a timer. */
+const MIN_SCANS_PER_CALL = 0.05;
 const PRUNE_EVERY_STEPS = 1_000;
 
 type Counts = ReadonlyMap<string, ResourceCount>;
@@ -28,24 +32,52 @@ export type LeakFindings = Omit<LeakTest, "arm" | "callsPerMinute">;
 
 export async function findLeaks(subject: CalledLock, behavior: WaitBehavior): Promise<LeakFindings> {
   const all: LeakFindings = { calls: 0, found: [], kept: [], gaps: [] };
+  const working: [CallKind, Step][] = [];
   for (const [kind, step, firstCalls] of listSteps(behavior)) {
     const test = new RepeatedCalls(kind, step, all);
     try {
-      await withDirectCalls(subject, kind === "wait" || kind === "refusal" ? 2 : 1, (calls) =>
-        test.run(calls, firstCalls),
-      );
+      await withDirectCalls(subject, isOnBusyKey(kind) ? 2 : 1, (calls) => test.run(calls, firstCalls));
+      // A new connection costs as much as dozens of calls.
+      if (test.done > 0 && kind !== "reconnect") working.push([kind, step]);
     } catch (error) {
       if (!(error instanceof BrokenCallsError)) throw error;
-      // What breaks the first calls is no matter of long use. The other checks report it.
-      if (test.done <= WARM_UP_CALLS / 2) all.gaps.push(`${CALLS_OF_KIND[kind]}, because ${error.message}`);
-      else all.doubt ??= `After ${test.done} ${CALLS_OF_KIND[kind]}, ${error.message}`;
+      noteBrokenCalls(all, error, kind, test.done);
     } finally {
       test.census?.[Symbol.dispose]();
     }
     all.calls += test.done;
     if (all.calls === 0) return { ...all, gaps: [all.gaps[0] ?? "any call, because none succeeded in virtual time"] };
   }
-  return all;
+  // Another leak fills the heap too, and is the better finding.
+  if (all.found.length > 0 || all.doubt || all.exhaustion) return all;
+  let census: Census | undefined;
+  try {
+    const found = await withDirectCalls(subject, working.some(([kind]) => isOnBusyKey(kind)) ? 2 : 1, (calls) => {
+      census = new Census(calls);
+      return findHeapLeak(
+        census,
+        working.map(([, step]) => step),
+      );
+    });
+    return { ...all, found, hasWatchedHeap: true };
+  } catch (error) {
+    if (!(error instanceof BrokenCallsError)) throw error;
+    // Each kind of call has worked alone. The search judges what only their mixture breaks.
+    return { ...all, gaps: [...all.gaps, `memory, because ${error.message}`] };
+  } finally {
+    census?.[Symbol.dispose]();
+  }
+}
+
+/** Sorts out why the lock stopped working after this many calls of one kind. */
+function noteBrokenCalls(all: LeakFindings, error: BrokenCallsError, kind: CallKind, done: number): void {
+  const sentence = `After ${done.toLocaleString("en-US")} ${CALLS_OF_KIND[kind]}, ${error.message}.`;
+  // A waiter may hang for another reason, such as a lost wake-up.
+  const isExhausted = error.reason === "refuses" || (error.reason === "hangs" && !isOnBusyKey(kind));
+  // What breaks the first calls is no matter of long use. The other checks report it.
+  if (done <= (isExhausted ? 0 : WARM_UP_CALLS / 2)) all.gaps.push(`${CALLS_OF_KIND[kind]}, because ${error.message}`);
+  else if (isExhausted) all.exhaustion ??= sentence;
+  else all.doubt ??= `${sentence} Look for something that the lock uses up, such as memory or the slots of a pool.`;
 }
 
 /** As many calls again, or just enough for a steady leak of this size to exceed the bound. */
@@ -77,6 +109,7 @@ class RepeatedCalls {
     const kept = await this.listKept();
     const [warm, warmCalls] = [await this.count(), this.done];
     await this.repeat(firstCalls, calls.events + MAX_EVENTS.first);
+    this.noteScans(census.stored.scans);
     const whileBusy = census.stored.countMembersByPattern();
     const first = await this.count();
     const afterIdling = census.stored.countMembersByPattern();
@@ -94,26 +127,36 @@ class RepeatedCalls {
     let [suspects, before] = [ids, first];
     for (let doubling = 1; suspects.length > 0; doubling += 1) {
       const smallest = Math.max(1, Math.min(...suspects.map((id) => before.get(id)!.count)));
-      const untilEvents = this.calls.events + MAX_EVENTS.inAll / 2;
       const goal = this.done + planMoreCalls(this.done, smallest);
       if (doubling === 1) {
         const traced = Math.ceil(this.done * Math.min(1, TRACED_LEAKS / smallest));
-        await this.census!.resources.trace(() => this.repeat(traced, untilEvents));
+        await this.census!.resources.trace(() => this.repeat(traced, MAX_EVENTS.inAll));
       }
-      await this.repeat(goal - this.done, untilEvents);
+      await this.repeat(goal - this.done, MAX_EVENTS.inAll);
       const now = await this.count();
-      const isOverBudget = this.calls.events > MAX_EVENTS.inAll / 2;
-      const isLast = doubling > 1 && (isOverBudget || [...now.values()].some(({ count }) => count > MAX_LEAKED));
+      const isLast = doubling > 1 && [...now.values()].some(({ count }) => count > MAX_LEAKED);
       const risen = this.listRisen(suspects, before, now);
       const leaks = risen.filter((id) => isLast || now.get(id)!.count > LARGEST_BOUND);
       for (const id of leaks) this.report(now.get(id)!, warm.get(id)?.count ?? 0, this.done - warmCalls);
       [suspects, before] = [risen.filter((id) => !leaks.includes(id)), now];
+      if (suspects.length > 0 && this.calls.events > MAX_EVENTS.inAll) {
+        const leak = this.toLeak(now.get(suspects[0]!)!, warm.get(suspects[0]!)?.count ?? 0, this.done - warmCalls);
+        this.all.doubt ??= `${describeGrowth({ ...leak, place: leak.place && basename(leak.place) })} More calls would take too long, so this may be a leak, or a cache that is not full yet.`;
+        return;
+      }
     }
+  }
+
+  private noteScans(scans: readonly string[]): void {
+    const perCall = scans.length / this.done;
+    if (perCall > (this.all.scan?.perCall ?? MIN_SCANS_PER_CALL)) this.all.scan = { command: scans.at(-1)!, perCall };
   }
 
   private listRisen(ids: readonly string[], before: Counts, now: Counts): string[] {
     return ids.filter((id) => {
       const counted = now.get(id);
+      // What a refused release leaves in Redis is the harm of that fault, which the search judges.
+      if (this.kind === "error" && counted?.resource === "keys") return false;
       return counted && counted.count > (before.get(id)?.count ?? 0) && !this.isReported(counted);
     });
   }
@@ -125,11 +168,12 @@ class RepeatedCalls {
   }
 
   private report(counted: ResourceCount, countBefore: number, calls: number): void {
-    if (this.isReported(counted)) return;
-    const grewBy = counted.count - countBefore;
-    const { resource } = counted;
-    const leak: Leak = { resource, ...counted.describe(), kind: this.kind, perCall: grewBy / calls, grewBy, calls };
-    this.all.found.push(leak);
+    if (!this.isReported(counted)) this.all.found.push(this.toLeak(counted, countBefore, calls));
+  }
+
+  private toLeak({ resource, count, describe }: ResourceCount, countBefore: number, calls: number): Leak {
+    const grewBy = count - countBefore;
+    return { resource, ...describe(), kind: this.kind, perCall: grewBy / calls, grewBy, calls };
   }
 
   private async listKept(): Promise<KeptKeys[]> {
@@ -140,8 +184,8 @@ class RepeatedCalls {
   }
 
   private async count(): Promise<Counts> {
-    const counts = await this.census!.count();
-    if (!this.census!.isWorking) throw new BrokenCallsError("the lock no longer granted a free key");
+    const counts = await this.census!.count(this.step);
+    if (!this.census!.isWorking) throw new BrokenCallsError("refuses", "the lock no longer granted a free key");
     return counts;
   }
 

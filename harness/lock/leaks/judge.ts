@@ -1,11 +1,12 @@
 // Turns the stored leak tests and waiters' figures into findings and properties.
 import type { Finding } from "../../contracts/check.ts";
 import { formatNanoseconds } from "../../core/words.ts";
+import { isVersionAtLeast } from "../../redis/find-system.ts";
 import { findingTag, toSentence } from "../../results/causes.ts";
 import type { SourceExcerpt } from "../../results/common-schema.ts";
 import { LONG_USE_CLASSES } from "../../results/leak-classes.ts";
 import type { LeakTest, WaiterFigures } from "../../results/leak-schema.ts";
-import { describeLeak } from "../../results/leak-texts.ts";
+import { describeLeak, isEvalScriptLeak } from "../../results/leak-texts.ts";
 import { decidePassedOrUntested } from "../../verdict/evidence.ts";
 import type { Property } from "../../verdict/property.ts";
 import { mergePropertyResults } from "../../verdict/verdict.ts";
@@ -22,13 +23,24 @@ export interface JudgedLongUse {
 }
 
 export function judgeLongUse(leaks: readonly LeakTest[], waiters: readonly WaiterFigures[]): JudgedLongUse {
-  const findings = [...leaks.flatMap(listLeakFindings), ...waiters.flatMap(listLostWakeUp)];
+  const findings = [
+    ...leaks.flatMap(listLeakFindings),
+    ...leaks.flatMap(listExhaustion),
+    ...waiters.flatMap(listLostWakeUp),
+  ];
   return {
     findings,
     properties: mergePropertyResults([...leaks.flatMap(listUnviolated), ...findings.map(toViolation)]),
     leftOut: leaks.flatMap(({ gaps }) => gaps.map((gap) => `leaks of ${gap}`)),
   };
 }
+
+/** The simulated Redis keeps every script of `EVAL`, as 7.0 does. On a newer server, they are no leak. */
+export const withoutEvictedScripts = (leaks: readonly LeakTest[], redisVersion = "7.0"): LeakTest[] =>
+  leaks.map((test) => ({
+    ...test,
+    found: test.found.filter((leak) => !(isEvalScriptLeak(leak) && isVersionAtLeast(redisVersion, "7.4"))),
+  }));
 
 function makeFinding(tag: keyof typeof LONG_USE_CLASSES, arm: string, property: string, message: string) {
   const [check = "", kind = ""] = tag.split(": ");
@@ -56,6 +68,9 @@ function listLeakFindings({ arm, found, callsPerMinute }: LeakTest): LongUseFind
   });
 }
 
+const listExhaustion = ({ arm, exhaustion }: LeakTest): LongUseFinding[] =>
+  exhaustion === undefined ? [] : [makeFinding("hygiene: exhausted", arm, NO_LEAK, exhaustion)];
+
 function listLostWakeUp({ arm, lostWakeUp }: WaiterFigures): LongUseFinding[] {
   if (!lostWakeUp) return [];
   const { command, sleptMs, hasGivenUp, situation } = lostWakeUp;
@@ -70,10 +85,7 @@ function listLostWakeUp({ arm, lostWakeUp }: WaiterFigures): LongUseFinding[] {
 
 function listUnviolated({ arm, calls, doubt, inLongRun = [] }: LeakTest): Property[] {
   const named = { arm, name: NO_LEAK };
-  if (doubt !== undefined) {
-    const message = `${toSentence(doubt)} Look for something that the lock uses up, such as memory or the slots of a pool.`;
-    return [{ ...named, state: "not tested", message }];
-  }
+  if (doubt !== undefined) return [{ ...named, state: "not tested", message: toSentence(doubt) }];
   // A lock that the simulation could not call has only gaps.
   if (calls === 0 && inLongRun.length === 0) return [];
   return [decidePassedOrUntested(named, { claim: "lock: no leak", evidence: { "counts after calls": true } })];

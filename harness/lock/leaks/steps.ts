@@ -2,6 +2,7 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import type { CallKind } from "../../results/leak-schema.ts";
 import { sum } from "../../statistics/sums.ts";
+import { lockName } from "../plan/lock-name.ts";
 import { type DirectCalls, type Grant, occupy, settlesWithin } from "../virtual/direct-calls.ts";
 import type { WaitBehavior } from "../waiters/observe-wait.ts";
 
@@ -15,6 +16,8 @@ const CONCURRENT_CALLS = 3;
 const SHORT_HOLD_MS = 10;
 /** A renewing lock renews a few times during a long job. */
 const LONG_JOB = { ttlMs: 3_000, forMs: 2_500 };
+/** Redis clients open a closed connection again within this time. */
+const RECONNECT_MS = 1_000;
 
 const countLanes = ({ subject }: DirectCalls): number => Math.min(CONCURRENT_CALLS, subject.concurrency);
 
@@ -42,6 +45,40 @@ const runLongJob = onFreeKeys(LONG_JOB.ttlMs, async ({ callers: [caller] }, gran
   if (caller!.lock.capabilities.renewal !== "auto") await caller!.extend(grant, LONG_JOB.ttlMs);
   await caller!.release(grant, { done: true });
 });
+
+/** Takes one name again and again, because a lock may keep a history for each name. */
+const reuseName: Step = async ({ callers: [caller] }) => {
+  const grant = await caller!.acquire(lockName("k0"), TTL_MS);
+  if (grant) await caller!.release(grant);
+  return grant ? 1 : 0;
+};
+
+/** Lets Redis refuse writes until a call ends. A lock that retries its command gets through after a moment. */
+async function whileReadOnly<Answer>({ servers }: DirectCalls, call: () => Promise<Answer>): Promise<Answer> {
+  const heals = servers.map(({ model }) => model.beginTrouble("redis-read-only"));
+  const answer = call();
+  await settlesWithin(SHORT_HOLD_MS, answer);
+  for (const heal of heals) heal();
+  return await answer;
+}
+
+/** Fails an acquire and a release. The step counts if the lock works again afterwards. */
+const meetErrors: Step = async (calls) => {
+  const caller = calls.callers[0]!;
+  const acquire = () => caller.acquire(calls.newName(), TTL_MS);
+  const grant = (await whileReadOnly(calls, acquire)) ?? (await acquire());
+  if (!grant) return 0;
+  await whileReadOnly(calls, () => caller.release(grant));
+  if (calls.subject.hasFixedKey) await calls.skipTime(TTL_MS);
+  return 1;
+};
+
+/** Closes the lock's connections between two calls. */
+const reconnect: Step = async (calls) => {
+  for (const { model } of calls.servers) model.disconnectClients();
+  await calls.waitExactly(RECONNECT_MS);
+  return await reuseName(calls);
+};
 
 /**
  * Lets another process hold a key until `hold` resolves, while calls for that key arrive.
@@ -76,6 +113,9 @@ const outlastWaiters = (timeoutMs: number) => async (calls: DirectCalls, waiters
   await settlesWithin(timeoutMs + SHORT_HOLD_MS, waiters);
 };
 
+/** These kinds need a second process, which holds the key. */
+export const isOnBusyKey = (kind: CallKind): boolean => kind === "wait" || kind === "refusal";
+
 /** The steps that a lock can take, each with the number of calls in its first count. */
 export function listSteps({ waits, gaveUpAfterMs }: WaitBehavior): [CallKind, Step, calls: number][] {
   const holdMs = Math.min(SHORT_HOLD_MS, (gaveUpAfterMs ?? Number.POSITIVE_INFINITY) / 2);
@@ -88,6 +128,9 @@ export function listSteps({ waits, gaveUpAfterMs }: WaitBehavior): [CallKind, St
     waits && ["wait", wait, 500],
     gaveUpAfterMs !== undefined && ["refusal", refuse, 500],
     ["long job", runLongJob, 100],
+    ["same name", reuseName, 100],
+    ["error", meetErrors, 100],
+    ["reconnect", reconnect, 20],
   ];
   return steps.filter((step) => step !== false);
 }

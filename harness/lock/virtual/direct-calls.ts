@@ -29,8 +29,16 @@ export interface CalledLock extends Pick<LockContext, "options" | "mayWait"> {
 
 export const KEY_PREFIX = "holdfast:simulation:";
 
-/** The lock crashed its process, or a call never returned. Its message is a clause. */
-export class BrokenCallsError extends Error {}
+/** The lock cannot be called any further. Its message is a clause. */
+export class BrokenCallsError extends Error {
+  /** `busy`: a call kept the simulation so busy that its end could not be awaited. */
+  readonly reason: "crashes" | "hangs" | "busy" | "refuses";
+
+  constructor(reason: BrokenCallsError["reason"], clause: string) {
+    super(clause);
+    this.reason = reason;
+  }
+}
 
 export interface Grant {
   name: string;
@@ -158,13 +166,13 @@ export class DirectCalls {
     const { time, network } = this.world;
     const { promise: broken, reject } = Promise.withResolvers<never>();
     const orchestrator = time.current;
-    const breakOff = (clause: string) => time.at(time.nowNs, () => reject(new BrokenCallsError(clause)), orchestrator);
+    const breakOff = (error: BrokenCallsError) => time.at(time.nowNs, () => reject(error), orchestrator);
     const redirected = redirectToSimulatedRedis(network, this.servers[0]!.port);
     for (const { process } of this.callers) {
       redirected.set(process, () => {});
       process.onCrash = (error) => {
         process.end();
-        breakOff(`a worker crashed: ${messageOf(error)}`);
+        breakOff(new BrokenCallsError("crashes", `a worker crashed: ${messageOf(error)}`));
       };
     }
     void this.findStuckStep().then(breakOff);
@@ -183,17 +191,19 @@ export class DirectCalls {
     const create = async () =>
       (await load(worker)).createLock({ nodes, options, keyPrefix: KEY_PREFIX, clock, mayWait });
     caller.lock = await this.world.network.ask(caller.process, create).catch((error: unknown) => {
-      throw new BrokenCallsError(`the lock could not be created: ${messageOf(error)}`);
+      throw new BrokenCallsError("crashes", `the lock could not be created: ${messageOf(error)}`);
     });
   }
 
-  private async findStuckStep(): Promise<string> {
+  private async findStuckStep(): Promise<BrokenCallsError> {
     for (;;) {
       // While time is skipped, the step's start lies in the future.
       await this.waitExactly(Math.max(0, this.stepStart.atMs - this.nowMs) + WATCH_EVERY_MS);
       const tookMs = this.nowMs - this.stepStart.atMs;
-      if (tookMs > STUCK_AFTER_MS || this.events - this.stepStart.events > STUCK_AFTER_EVENTS)
-        return `a call had not returned after ${formatNanoseconds(tookMs * 1e6)}`;
+      const isBusy = this.events - this.stepStart.events > STUCK_AFTER_EVENTS;
+      if (tookMs <= STUCK_AFTER_MS && !isBusy) continue;
+      const clause = `a call had not returned after ${formatNanoseconds(tookMs * 1e6)}`;
+      return new BrokenCallsError(isBusy ? "busy" : "hangs", clause);
     }
   }
 }

@@ -8,6 +8,8 @@ import { LONGEST_REFUSAL_MS, warmUp } from "./observe-wait.ts";
 const TTL_MS = 15_000;
 /** In the crowd, each process has up to two callers. Each asks again as soon as it has released the key. */
 const CROWD = { lanes: 2, grantsEach: 10, holdMs: [2, 10] } as const;
+/** In the rush, each process has up to this many callers, who all ask once. Waking them all is costly. */
+const RUSH = { lanes: 10, holdMs: 5 } as const;
 /** A refused caller asks again after this pause, as a worker of `--rate max` does, and keeps its place. */
 const RETRY = { afterMs: 10, times: 200 };
 /** In the race, the release comes this long after the waiter's call. The steps are shorter than a packet's delay. */
@@ -35,6 +37,7 @@ export class Contention {
   /** Since when nobody has held the lock, and its keys have been gone. */
   private freeSinceMs: number | undefined;
   private holders = 0;
+  private commands = 0;
   private notificationCommand: string | undefined;
 
   constructor(calls: DirectCalls) {
@@ -45,6 +48,7 @@ export class Contention {
   async measure(): Promise<Omit<WaiterFigures, "arm" | "commandsPerSecond">> {
     for (const caller of this.calls.callers)
       caller.onCommand = ([command = ""]) => {
+        this.commands += 1;
         if (AWAITS_NOTIFICATION.test(command)) this.notificationCommand = command.toUpperCase();
       };
     await warmUp(this.calls);
@@ -55,9 +59,11 @@ export class Contention {
     const overtaking = waits.filter((one) =>
       waits.some(({ askedMs, grantedMs }) => askedMs < one.askedMs - SIMULTANEOUS_MS && grantedMs > one.grantedMs),
     );
+    const longestWaitMs = Math.max(0, ...this.waits.map(({ askedMs, grantedMs }) => grantedMs - askedMs));
     return {
+      commandsPerGrant: this.lostWakeUp ? undefined : await this.runRush(),
       overtakingShare: waits.length > 0 ? overtaking.length / waits.length : undefined,
-      longestWaitMs: Math.max(0, ...this.waits.map(({ askedMs, grantedMs }) => grantedMs - askedMs)),
+      longestWaitMs,
       lostWakeUp: this.lostWakeUp,
     };
   }
@@ -75,13 +81,26 @@ export class Contention {
 
   private async runCrowd(): Promise<void> {
     const random = randomStream(0, "hold times");
-    const lanes = Math.min(CROWD.lanes, this.calls.subject.concurrency);
-    const loops = this.calls.callers.flatMap((caller) => Array.from({ length: lanes }, () => caller));
     const takeTurns = async (caller: Caller): Promise<void> => {
       for (let turn = 0; turn < CROWD.grantsEach; turn += 1)
         await this.takeTurn(caller, "crowd", () => this.calls.waitExactly(random.whole(...CROWD.holdMs)));
     };
-    await Promise.all(loops.map((caller) => caller.run(() => takeTurns(caller))));
+    await this.inLanes(CROWD.lanes, takeTurns);
+  }
+
+  /** Returns the commands per grant. */
+  private async runRush(): Promise<number | undefined> {
+    const [commands, grants] = [this.commands, this.waits.length];
+    await this.inLanes(RUSH.lanes, (caller) =>
+      this.takeTurn(caller, "crowd", () => this.calls.waitExactly(RUSH.holdMs)),
+    );
+    return this.waits.length > grants ? (this.commands - commands) / (this.waits.length - grants) : undefined;
+  }
+
+  private async inLanes(lanes: number, work: (caller: Caller) => Promise<void>): Promise<void> {
+    const length = Math.min(lanes, this.calls.subject.concurrency);
+    const loops = this.calls.callers.flatMap((caller) => Array.from({ length }, () => caller));
+    await Promise.all(loops.map((caller) => caller.run(() => work(caller))));
   }
 
   /** Releases the key at each moment between a waiter's failed attempt and its request for a notification. */

@@ -37,7 +37,6 @@ export type Condition =
   | "JavaScript"
   | "own JavaScript"
   | "full length"
-  | "long run"
   | "saturation"
   | "pause"
   | "failover"

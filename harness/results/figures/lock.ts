@@ -244,7 +244,7 @@ function leakOf(resource: Leak["resource"], one: string, state: string): LockVal
     name: `leaks.${resource}`,
     label: `${capitalizeFirstWord(resource)} left per call`,
     phase: "leaks",
-    needs: isHeap ? ["real time", "JavaScript", "long run"] : [],
+    needs: isHeap ? ["JavaScript"] : [],
     unit: isHeap ? "bytes" : "",
     threshold: 0.5,
     isOptional: true,
@@ -259,7 +259,7 @@ function leakOf(resource: Leak["resource"], one: string, state: string): LockVal
 }
 
 /** A figure of a lock whose acquire waits for a busy key. Polling and unfairness are choices, so they fail nothing. */
-function ofWaiters(field: "commandsPerSecond" | "overtakingShare" | "longestWaitMs") {
+function ofWaiters(field: "commandsPerSecond" | "commandsPerGrant" | "overtakingShare" | "longestWaitMs") {
   return {
     type: "value",
     phase: "virtual time",
@@ -601,6 +601,17 @@ export const lockFigures = {
       describeChange: (head, base) => `a waiter now sends ${head} commands per second instead of ${base}`,
     },
   },
+  waiterRush: {
+    ...ofWaiters("commandsPerGrant"),
+    name: "waiters.rush",
+    label: "Commands per grant in a rush",
+    unit: "",
+    threshold: 0.5,
+    exact: {
+      floor: 2,
+      describeChange: (head, base) => `a grant among many waiters now takes ${head} commands instead of ${base}`,
+    },
+  },
   // The order of the grants and the longest wait depend on a lock's random pauses, as the extra wait does.
   waiterOvertaking: {
     ...ofWaiters("overtakingShare"),
@@ -623,6 +634,24 @@ export const lockFigures = {
   leakedListeners: leakOf("listeners", "listener", "attached"),
   leakedConnections: leakOf("connections", "connection", "open"),
   leakedHeap: leakOf("heap", "byte", "on the heap"),
+  scans: {
+    type: "value",
+    name: "scans",
+    label: "Scans of all keys per call",
+    phase: "leaks",
+    needs: ["JavaScript"],
+    unit: "",
+    threshold: 0.5,
+    isOptional: true,
+    read({ result, arm }) {
+      const test = result?.leaks?.find((one) => one.arm === arm.name);
+      return test?.calls ? (test.scan?.perCall ?? 0) : undefined;
+    },
+    exact: {
+      floor: 0.01,
+      describeChange: (head, base) => `each call now scans all keys ${head} times instead of ${base}`,
+    },
+  },
   knee: {
     type: "value",
     name: "knee",
