@@ -82,9 +82,10 @@ function startThreadFor(
 ): StartThread {
   if (threads === 0 && unguarded === "caller") return startInCallersThread;
   const passOutput = index === undefined ? limitOutput() : undefined;
-  return (hasLongerDeadline) => {
-    if (threads === 0) return startWorkerThread(undefined);
-    return startWorkerThread(hasLongerDeadline ? longerDeadlineMs(stepDeadlineMs) : stepDeadlineMs, passOutput);
+  return ({ hasLongerDeadline, hasUsualStack } = {}) => {
+    if (threads === 0) return startWorkerThread(undefined, undefined, hasUsualStack);
+    const deadlineMs = hasLongerDeadline ? longerDeadlineMs(stepDeadlineMs) : stepDeadlineMs;
+    return startWorkerThread(deadlineMs, passOutput, hasUsualStack);
   };
 }
 

@@ -1,5 +1,9 @@
 import { z } from "zod";
 
+/** The kinds of changes whose merges are timed, in the order in which a backlog can have them. */
+export const CHANGE_KINDS = ["additions", "edits", "removals"] as const;
+export type ChangeKind = (typeof CHANGE_KINDS)[number];
+
 /** What replicas cost in the long run of `harness converge`. A field is absent if it could not be counted. */
 export const replicaCostsSchema = z.object({
   /** The number of actions. Growth factors compare the end of the run with the end of its first quarter. */
@@ -24,8 +28,8 @@ export const replicaCostsSchema = z.object({
   /** What the replicas send by themselves after the run, and what replicas that were never edited send. */
   idleMessagesPerMinute: z.number().optional(),
   uneditedMessagesPerMinute: z.number().optional(),
-  /** The factor by which the cost of catching up rises from a quarter of `changes` to all of them. */
-  merge: z.object({ changes: z.int(), growth: z.number() }).optional(),
+  /** The factor by which the cost of catching up rises from a quarter of `changes` to all, for the slowest kind. */
+  merge: z.object({ changes: z.int(), kind: z.enum(CHANGE_KINDS).optional(), growth: z.number() }).optional(),
 });
 
 export type ReplicaCosts = z.infer<typeof replicaCostsSchema>;

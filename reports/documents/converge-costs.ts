@@ -94,6 +94,7 @@ function describeMethod({ name, costs: { counted, regions, merge } }: MeasuredCr
     ...(counted.server ? [`the server's is ${counted.server}`] : []),
     `traffic is ${counted.traffic}, among ${regions} regions`,
     ...(merge ? [`the merges are of ${formatNumber(merge.changes / 4)} and ${plural(merge.changes, "change")}`] : []),
+    ...(merge?.kind ? [`${merge.kind} took longest to merge`] : []),
   ];
   return escapeAndTruncate(`${name}: ${parts.join("; ")}. Data that is not binary counts as JSON.`, 600);
 }

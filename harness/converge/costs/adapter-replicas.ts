@@ -5,11 +5,12 @@ import type { Encoding } from "../../contracts/crdt-adapter.ts";
 import { ABSENT } from "../../contracts/crdt-adapter.ts";
 import { DEFAULT_ELEMENTS, type OperationKind } from "../../contracts/crdt-fields.ts";
 import { Random } from "../../core/random-stream.ts";
+import type { ChangeKind } from "../../results/converge-costs.ts";
 import { asItems, asPairs, readView } from "../oracles/views.ts";
 import { copyView } from "../replicas/copy.ts";
 import { type KeyPool, type OperationTemplate, poolOfCells } from "../schedule/key-pool.ts";
 import { START_MS } from "../schedule/schedule.ts";
-import { same, showBeside } from "../values.ts";
+import { fingerprint, same, showBeside } from "../values.ts";
 import { collect } from "../world/events.ts";
 import { failByException } from "../world/exception.ts";
 import { HEARTBEAT } from "../world/heartbeat.ts";
@@ -23,6 +24,7 @@ import {
   LongRunFailure,
   type MeasuredReplicas,
   NotMeasured,
+  type RepeatableAction,
 } from "./measured-replicas.ts";
 
 /** The most keys of a map, or elements of a set, that the run uses. Adapters declare only a few. */
@@ -30,6 +32,7 @@ const MAX_CELLS_PER_FIELD = 5;
 /** Lists and trees stay near this length. */
 const STEADY_ITEMS = 20;
 const MS_PER_OPERATION = 10;
+const WRITES: readonly OperationKind[] = ["set", "insert"];
 const REMOVALS: readonly OperationKind[] = ["delete", "remove", "erase", "decrement"];
 
 export async function withAdapterReplicas<Value>(
@@ -95,6 +98,7 @@ function countPayloadBytes(value: unknown): number {
 class AdapterReplicas implements MeasuredReplicas {
   readonly count: number;
   readonly countedTraffic: string;
+  readonly backlogKinds: readonly ChangeKind[];
   private readonly world: World;
   private readonly checkTime: () => void;
   private readonly encoding: ChosenEncoding;
@@ -105,6 +109,8 @@ class AdapterReplicas implements MeasuredReplicas {
   /** The broadcast operations that have not arrived yet, in the order in which they were sent. */
   private inFlight: { from: Region; to: Region; message: unknown; version: unknown }[] = [];
   private readonly editedSinceView = new Map<Region, Set<unknown>>();
+  /** The length of each list to which the first replica appends, until it runs another kind of operation. */
+  private readonly listLengths = new Map<OperationTemplate, number>();
   private offline: Region | undefined;
   private sentBytes: number | undefined;
 
@@ -117,6 +123,9 @@ class AdapterReplicas implements MeasuredReplicas {
     this.countedTraffic = `messages in the encoding "${this.encoding.name}"`;
     const templates = world.pool.templates.filter(({ kind }) => kind !== "undo");
     this.targets = [...Map.groupBy(templates, ({ cell, own }) => cell ?? own).values()];
+    this.backlogKinds = templates.some(({ kind }) => REMOVALS.includes(kind))
+      ? ["additions", "removals"]
+      : ["additions"];
   }
 
   async act(replica: number): Promise<void> {
@@ -126,17 +135,31 @@ class AdapterReplicas implements MeasuredReplicas {
 
   listEdits(): (() => Promise<void>)[] {
     const region = this.writers[0]!;
-    const byField = Map.groupBy(this.targets, ([first]) => first!.cell?.group.field ?? first!.own);
     // Twice for each field, which both adds and removes a key or an element.
-    const targets = [...byField.values()].flatMap(([target]) => [target!, target!]);
+    const targets = this.listFirstTargets().flatMap((target) => [target, target]);
     return targets.map((target) => () => this.edit(region, target));
   }
 
-  async makeBacklog(count: number): Promise<void> {
+  listActions(): RepeatableAction[] {
+    // Only these operations write a new value each time. All others are repeated together.
+    const writes = this.listFirstTargets().flatMap(([first]) => (WRITES.includes(first!.kind) ? first! : []));
+    const ofFields = writes.map(
+      (template): RepeatableAction => ({
+        name: `"${template.kind}" on ${template.cell!.group.field.name}`,
+        kind: template.kind === "insert" ? "additions" : "edits",
+        run: (replica) => this.append(this.writers[replica]!, template),
+      }),
+    );
+    return [...ofFields, { name: "a random operation", kind: "edits", run: (replica) => this.act(replica) }];
+  }
+
+  async makeBacklog(kind: ChangeKind, count: number): Promise<void> {
     const writer = this.writers[0]!;
-    // Nothing is removed, so the positions in the first view stay valid.
+    // Additions remove nothing, so the positions in the first view stay valid.
     writer.view = copyView(writer.replica.value());
-    for (let left = count; left > 0; left--) await this.apply(writer, this.drawTarget()[0]!);
+    // A set has only a few elements, so each must be added again between its removals.
+    for (let left = count; left > 0; left--)
+      await (kind === "additions" ? this.apply(writer, this.drawTarget()[0]!) : this.edit(writer, this.drawTarget()));
   }
 
   async sync(): Promise<void> {
@@ -157,6 +180,12 @@ class AdapterReplicas implements MeasuredReplicas {
     // An operation that coordinates with other replicas may have changed them.
     for (const { replica } of online) await replica.readAgain?.();
     return online.map(({ replica }) => copyView(replica.value()));
+  }
+
+  async readWrittenValues(): Promise<Set<unknown>> {
+    const [view] = await this.readViews();
+    const written = this.targets.flatMap(([first]) => (first!.kind === "set" ? [first!.cell!.group] : []));
+    return new Set(written.map((group) => fingerprint([group.field.name, group.key, readView(view, group)])));
   }
 
   async whileOffline(work: () => Promise<void>): Promise<void> {
@@ -221,6 +250,22 @@ class AdapterReplicas implements MeasuredReplicas {
     return { bytes: countPayloadBytes(message), counted: `the encoding "${full.name}"` };
   }
 
+  private listFirstTargets(): OperationTemplate[][] {
+    const byField = Map.groupBy(this.targets, ([first]) => first!.cell?.group.field ?? first!.own);
+    return [...byField.values()].map(([target]) => target!);
+  }
+
+  /** Applies an operation that removes nothing. It inserts at the end of a list, which builds the longest chain. */
+  private async append(region: Region, template: OperationTemplate): Promise<void> {
+    const { group } = template.cell!;
+    region.view ??= copyView(region.replica.value());
+    if (group.field.type !== "list" || region !== this.writers[0]) return await this.apply(region, template);
+    const readLength = () => asItems(readView(copyView(region.replica.value()), group))?.length ?? 0;
+    const [length, countBefore] = [this.listLengths.get(template) ?? readLength(), region.ownCount];
+    await this.apply(region, template, length);
+    this.listLengths.set(template, length + region.ownCount - countBefore);
+  }
+
   private drawTarget(): OperationTemplate[] {
     if (this.targets.length === 0) throw new NotMeasured("the adapter has no operation");
     return this.targets[this.random.below(this.targets.length)]!;
@@ -234,6 +279,7 @@ class AdapterReplicas implements MeasuredReplicas {
       edited.clear();
     }
     edited.add(templates);
+    this.listLengths.clear();
     await this.apply(region, this.chooseSteadyOperation(region, templates));
   }
 
@@ -249,12 +295,13 @@ class AdapterReplicas implements MeasuredReplicas {
     return Number(size) > STEADY_ITEMS ? removal : addition;
   }
 
-  private async apply(region: Region, template: OperationTemplate): Promise<void> {
+  private async apply(region: Region, template: OperationTemplate, index?: number): Promise<void> {
     const { world } = this;
     world.heartbeat[HEARTBEAT.progress]!++;
     this.checkTime();
     for (const { clock } of world.regions) clock.ms += MS_PER_OPERATION;
-    const operation = makeOperation(world, region, template, 2 * this.random.below(64));
+    const drawn = makeOperation(world, region, template, 2 * this.random.below(64));
+    const operation = drawn && index !== undefined ? { ...drawn, index } : drawn;
     if (operation && (await region.replica.apply(operation)) === undefined) region.ownCount++;
   }
 

@@ -1,9 +1,11 @@
 // Drives the replicas of a `defineReplicas` application through the long run.
 
 import { Random } from "../../core/random-stream.ts";
+import { CHANGE_KINDS, type ChangeKind } from "../../results/converge-costs.ts";
 import { sum } from "../../statistics/sums.ts";
 import { findOfflineDeadlineNs, whileOffline } from "../replicas/absence.ts";
-import { findResizingActions } from "../replicas/application.ts";
+import { canRestartReplicas, findResizingActions, MIN_ITEM_BYTES } from "../replicas/application.ts";
+import { listWrittenValues } from "../replicas/copy.ts";
 import type { Device } from "../replicas/device.ts";
 import { ScheduleExecution } from "../replicas/execution.ts";
 import { checkFinalState, deliverPendingMessages, runSyncRound, syncAsAtTheEnd } from "../replicas/full-sync.ts";
@@ -14,7 +16,7 @@ import { REGION_IDS } from "../world/region.ts";
 import type { World } from "../world/world.ts";
 import { measureDevice } from "./application-state.ts";
 import { countBytes } from "./bytes.ts";
-import { LongRunFailure, type MeasuredReplicas } from "./measured-replicas.ts";
+import { LongRunFailure, type MeasuredReplicas, type RepeatableAction } from "./measured-replicas.ts";
 
 /** The view stays near the size of this many added items. */
 const STEADY_ITEMS = 50;
@@ -45,6 +47,7 @@ export async function withApplicationReplicas<Value>(
 class ApplicationReplicas implements MeasuredReplicas {
   readonly count: number;
   readonly countedTraffic: string;
+  readonly backlogKinds: readonly ChangeKind[];
   readonly countIdleMessagesPerMinute?: () => Promise<number | undefined>;
   private readonly execution: ScheduleExecution;
   private readonly checkTime: () => void;
@@ -63,6 +66,7 @@ class ApplicationReplicas implements MeasuredReplicas {
     this.checkTime = checkTime;
     this.count = replicas.length;
     this.addingAction = findResizingActions(application).add ?? actions[0]!;
+    this.backlogKinds = CHANGE_KINDS.filter((kind) => actions.some((name) => this.kindOf(name) === kind));
     const transferred = transfer?.library ? "the changes that the receiver lacks" : "the results of state()";
     this.countedTraffic = transfer ? transferred : "messages, requests and responses, without headers";
     if (!transfer) this.countIdleMessagesPerMinute = () => this.watchIdleReplicas();
@@ -84,13 +88,26 @@ class ApplicationReplicas implements MeasuredReplicas {
     return application.actions.map((name) => () => this.runAction(replicas[0]!, name));
   }
 
-  async makeBacklog(count: number): Promise<void> {
-    const { replicas } = this.execution.devices;
-    const add = async () => {
-      for (let left = count; left > 0; left--) await this.runAction(replicas[0]!, this.addingAction);
+  listActions(): RepeatableAction[] {
+    const { replicas, application } = this.execution.devices;
+    return application.actions.map((name) => ({
+      name: `${name}()`,
+      kind: this.kindOf(name),
+      run: (replica) => this.withoutViews(() => this.runAction(replicas[replica]!, name)),
+    }));
+  }
+
+  async makeBacklog(kind: ChangeKind, count: number): Promise<void> {
+    const { replicas, application } = this.execution.devices;
+    // A second removal may clear all items, and leave none for the first.
+    const { remove } = findResizingActions(application);
+    const ofKind = application.actions.filter((name) => this.kindOf(name) === kind);
+    const names = kind === "removals" && ofKind.includes(remove!) ? [remove!] : ofKind;
+    const change = async () => {
+      for (let turn = 0; turn < count; turn++) await this.runAction(replicas[0]!, names[turn % names.length]!);
     };
     await this.agree();
-    await this.withoutViews(() => (this.count > 1 ? whileOffline(this.execution, replicas.at(-1)!, add) : add()));
+    await this.withoutViews(() => (this.count > 1 ? whileOffline(this.execution, replicas.at(-1)!, change) : change()));
   }
 
   async sync(isLarge = false): Promise<void> {
@@ -107,6 +124,11 @@ class ApplicationReplicas implements MeasuredReplicas {
     const views = this.execution.devices.onlineReplicas.map(({ view }) => view);
     this.viewBytes = countBytes(views[0]);
     return views;
+  }
+
+  async readWrittenValues(): Promise<Set<unknown>> {
+    await this.execution.settle();
+    return new Set(listWrittenValues(this.execution.devices.replicas[0]!.view));
   }
 
   async whileOffline(work: () => Promise<void>): Promise<void> {
@@ -136,6 +158,13 @@ class ApplicationReplicas implements MeasuredReplicas {
     return this.countBytesSince(first);
   }
 
+  async restart(): Promise<void> {
+    const { replicas, application } = this.execution.devices;
+    // A library's document sends only news here, which is unsafe after a restart.
+    if (!canRestartReplicas(application) || application.transfer?.library) return;
+    await this.execution.perform({ event: "restart", region: REGION_IDS[replicas[0]!.index]! });
+  }
+
   async finish(): Promise<number | undefined> {
     const { execution } = this;
     const { mail } = execution.world;
@@ -148,6 +177,12 @@ class ApplicationReplicas implements MeasuredReplicas {
 
   private growthOf(action: string): number {
     return this.execution.devices.application.profile!.viewGrowthBytes[action] ?? 0;
+  }
+
+  private kindOf(action: string): ChangeKind {
+    const { remove } = findResizingActions(this.execution.devices.application);
+    if (action === this.addingAction || this.growthOf(action) >= MIN_ITEM_BYTES) return "additions";
+    return action === remove || this.growthOf(action) <= -MIN_ITEM_BYTES ? "removals" : "edits";
   }
 
   private async runAction(device: Device, name: string): Promise<void> {

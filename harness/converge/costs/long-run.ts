@@ -1,19 +1,13 @@
 // The long run: thousands of actions that keep the view's size constant, with one replica offline for a part of them.
 // It measures what the replicas cost. Its seed and size are fixed, so that two commits run the same actions.
 
-import { formatDurationMs } from "../../core/config/units.ts";
-import { nowWithoutCpuWaitMs } from "../../core/process-state.ts";
 import type { ReplicaCosts } from "../../results/converge-costs.ts";
 import { QUADRATIC_STATE } from "../oracles/registry.ts";
-import type { Application } from "../replicas/application.ts";
 import { canMissBacklog } from "../replicas/backlog.ts";
 import { KIND, LONG_RUN_INDEX } from "../schedule/schedule.ts";
 import type { Counterexample } from "../search/counterexample.ts";
 import { same } from "../values.ts";
-import { HEARTBEAT } from "../world/heartbeat.ts";
 import type { World } from "../world/world.ts";
-import { withAdapterReplicas } from "./adapter-replicas.ts";
-import { withApplicationReplicas } from "./application-replicas.ts";
 import { countBytes } from "./bytes.ts";
 import {
   countRoundsToAgree,
@@ -23,6 +17,8 @@ import {
   type WithReplicas,
 } from "./measured-replicas.ts";
 import { measureMergeGrowth } from "./merge-growth.ts";
+import { classifyReplicas, openReplicas } from "./open-replicas.ts";
+import { startTimeCheck } from "./time-check.ts";
 
 /** The run consists of batches of actions, each followed by a round of sync. Slow kinds of replicas get less work. */
 const BATCHES = 100;
@@ -67,23 +63,15 @@ export async function measureCosts(world: World, limitMs = Infinity): Promise<Lo
   } catch (error) {
     if (error instanceof NotMeasured) return { costs: run.costs, notMeasured: error.message };
     if (!(error instanceof LongRunFailure)) throw error;
-    const { oracle, region, expected, actual, about, place } = error.failure;
-    const steps = [{ kind: "long run", region, text: run.describeProgress() }];
-    const events = { eventsBefore: run.actions, eventsAfter: run.actions };
-    return { failure: { oracle, region, expected, actual, about, place, steps, failedAt: steps.length, ...events } };
+    return { failure: error.toCounterexample(run.describeProgress(), run.actions) };
   }
 }
 
-function classify(application: Application | undefined): keyof typeof USUAL_SIZES {
-  if (application === undefined) return "adapter";
-  if (application.definition.environment) return "device";
-  return application.transfer?.library ? "library" : "application";
-}
-
 /** An application's `maxBacklog` and `maxOfflineMs` bound the run. */
-function chooseSize({ adapter: { application } }: World): LongRunSize {
+function chooseSize(world: World): LongRunSize {
+  const { application } = world.adapter;
   const { maxBacklog = Infinity } = application?.definition ?? {};
-  const usual = USUAL_SIZES[classify(application)];
+  const usual = USUAL_SIZES[classifyReplicas(world)];
   const actionsPerBatch = Math.min(usual.actionsPerBatch, maxBacklog);
   const mayGoOffline = application === undefined || canMissBacklog(application);
   return {
@@ -99,9 +87,7 @@ class LongRun {
   costs: ReplicaCosts | undefined;
   private readonly world: World;
   private readonly size: LongRunSize;
-  private readonly limitMs: number;
-  private readonly startMs = nowWithoutCpuWaitMs();
-  private readonly realStartMs = performance.now();
+  private readonly withReplicas: WithReplicas;
   private readonly sizes: ReplicaCosts["sizes"] = [];
   private counted: Omit<ReplicaCosts["counted"], "traffic"> = {};
   private partition: ReplicaCosts["partition"];
@@ -109,13 +95,11 @@ class LongRun {
   constructor(world: World, limitMs: number) {
     this.world = world;
     this.size = chooseSize(world);
-    this.limitMs = limitMs;
+    this.withReplicas = openReplicas(world, startTimeCheck(world, limitMs, LONG_RUN_INDEX));
   }
 
   async measure(): Promise<ReplicaCosts> {
-    const { world, size } = this;
-    const withReplicas: WithReplicas = (work) =>
-      (world.adapter.application ? withApplicationReplicas : withAdapterReplicas)(world, this.checkTime, work);
+    const { withReplicas, size } = this;
     const costs = await withReplicas((replicas) => this.measureSteadyUse(replicas));
     if (costs.idleMessagesPerMinute)
       costs.uneditedMessagesPerMinute = await withReplicas(async (replicas) => {
@@ -123,14 +107,14 @@ class LongRun {
         return await replicas.countIdleMessagesPerMinute!();
       });
     this.costs = costs;
-    const growth = size.mergedChanges > 0 ? await measureMergeGrowth(withReplicas, size.mergedChanges) : undefined;
-    return { ...costs, ...(growth && { merge: { changes: size.mergedChanges, growth } }) };
+    const merge = size.mergedChanges > 0 ? await measureMergeGrowth(withReplicas, size.mergedChanges) : undefined;
+    return { ...costs, ...(merge && { merge }) };
   }
 
   describeProgress(): string {
     const { size, partition } = this;
     const format = (count: number) => count.toLocaleString("en");
-    if (this.costs) return `one replica adds data up to ${format(size.mergedChanges)} times, and all then sync`;
+    if (this.costs) return `one replica makes up to ${format(size.mergedChanges)} changes of each kind, and all sync`;
     const offline = partition
       ? `, and one is offline from action ${format(partition.from)} to ${format(partition.to)}`
       : "";
@@ -232,13 +216,4 @@ class LongRun {
     const most = (kind: "bytes" | "rounds") => Math.max(...edits.map((edit) => edit[kind]));
     return { editBytes: most("bytes"), agreementRounds: most("rounds") };
   }
-
-  private readonly checkTime = (): void => {
-    if (this.world.heartbeat[HEARTBEAT.stop] === 1) throw new NotMeasured("the run was interrupted");
-    // Reading the time that the thread has waited is slow, and needed only once the limit has passed in real time.
-    if (performance.now() - this.realStartMs < this.limitMs || nowWithoutCpuWaitMs() - this.startMs < this.limitMs)
-      return;
-    const limit = formatDurationMs(this.limitMs);
-    throw new NotMeasured(`it took over ${limit}; use --index ${LONG_RUN_INDEX} to run it without a time limit`);
-  };
 }

@@ -1,5 +1,8 @@
-// What the long run needs from replicas. application-replicas.ts and adapter-replicas.ts implement it.
+// What the long run and the volume run need from replicas. application-replicas.ts and adapter-replicas.ts
+// implement it.
 
+import type { ChangeKind } from "../../results/converge-costs.ts";
+import type { Counterexample } from "../search/counterexample.ts";
 import { same } from "../values.ts";
 import type { Failure } from "../world/world.ts";
 
@@ -9,17 +12,28 @@ export interface CountedData {
   counted: string;
 }
 
+export interface RepeatableAction {
+  /** As reports show it. */
+  name: string;
+  kind: ChangeKind;
+  /** Runs the action without reading a view. */
+  run(replica: number): Promise<void>;
+}
+
 export interface MeasuredReplicas {
   /** The number of replicas that can act. The last one is the one that goes offline. */
   readonly count: number;
   /** What counts as traffic, as a phrase for reports. */
   readonly countedTraffic: string;
+  /** The kinds of backlog that the actions allow. Each works on the data that the earlier ones have left. */
+  readonly backlogKinds: readonly ChangeKind[];
   /** Runs a random action. In the long term, these actions leave the size of the view constant. */
   act(replica: number): Promise<void>;
   /** Lists one small edit of each kind, by the first replica. */
   listEdits(): (() => Promise<void>)[];
-  /** Lets the first replica add data `count` times, of which the last one receives nothing yet. */
-  makeBacklog(count: number): Promise<void>;
+  listActions(): RepeatableAction[];
+  /** Lets the first replica make `count` changes, of which the last one receives nothing yet. */
+  makeBacklog(kind: ChangeKind, count: number): Promise<void>;
   /**
    * Runs one round, in which each replica that is online syncs with each of its peers.
    * @param isLarge true if so much may arrive that the views must not be read after each message
@@ -27,6 +41,8 @@ export interface MeasuredReplicas {
   sync(isLarge?: boolean): Promise<void>;
   /** Returns the views of the replicas that are online. */
   readViews(): Promise<unknown[]>;
+  /** Returns the unique values that the first replica shows. */
+  readWrittenValues(): Promise<Set<unknown>>;
   /** Keeps the last replica offline while `work` runs, and then syncs until the views agree. */
   whileOffline(work: () => Promise<void>): Promise<void>;
   /** Syncs until the views agree. @throws LongRunFailure or NotMeasured if they never do */
@@ -35,6 +51,8 @@ export interface MeasuredReplicas {
   countSentBytes(work: () => Promise<unknown>): Promise<number>;
   /** Lets time pass without an edit or a sync. Absent if the replicas cannot send by themselves. */
   countIdleMessagesPerMinute?(): Promise<number | undefined>;
+  /** Restarts the first replica from what it has saved, if it can. */
+  restart?(): Promise<void>;
   /** Runs the final checks. Returns the bytes that a new replica exchanged, if one could join. */
   finish?(): Promise<number | undefined>;
 }
@@ -50,6 +68,14 @@ export class LongRunFailure extends Error {
     super(failure.actual);
     this.failure = failure;
   }
+
+  /** @param text what the run did, as its only step */
+  toCounterexample(text: string, actions: number): Counterexample {
+    const { oracle, region, expected, actual, about, place } = this.failure;
+    const steps = [{ kind: "long run", region, text }];
+    const events = { eventsBefore: actions, eventsAfter: actions };
+    return { oracle, region, expected, actual, about, place, steps, failedAt: steps.length, ...events };
+  }
 }
 
 /** The run cannot go on, although nothing has failed. The message is the reason, as a clause for reports. */
@@ -61,6 +87,11 @@ const MAX_ROUNDS_WITHOUT_CHANGE = 20;
 const MAX_ROUNDS = 10_000;
 
 export const areEqual = (views: readonly unknown[]): boolean => views.every((view) => same(view, views[0]));
+
+/** Syncs much data until the views agree. @throws LongRunFailure or NotMeasured if they never do */
+export async function catchUp(replicas: MeasuredReplicas): Promise<void> {
+  if ((await countRoundsToAgree(replicas, () => replicas.sync(true))) === undefined) await replicas.agree();
+}
 
 /** Repeats `round` until the views agree. Returns the number of rounds, or undefined if they stop making progress. */
 export async function countRoundsToAgree(

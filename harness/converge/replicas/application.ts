@@ -59,7 +59,7 @@ export const canRestartReplicas = ({ definition, profile }: Application): boolea
   definition.environment ? (definition.restarts ?? profile?.persistsData === true) : definition.save !== undefined;
 
 /** An item takes at least this many bytes of a view. A smaller change may be a counter that has gained a digit. */
-const MIN_ITEM_BYTES = 3;
+export const MIN_ITEM_BYTES = 3;
 
 /** Guesses which action adds an item to the view, and which removes one. Each is undefined if there is none. */
 export function findResizingActions({ actions, profile }: Application): {

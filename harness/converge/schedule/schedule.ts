@@ -74,6 +74,8 @@ const FIRST_CLOSING = { index: 4_000_000_000, opening: 2 ** 20 };
 
 /** The index with which `--index` selects the long run, which measures costs. */
 export const LONG_RUN_INDEX = 4_000_000_100;
+/** The index with which `--index` selects the volume run, which repeats each action many times. */
+export const VOLUME_RUN_INDEX = 4_000_000_101;
 
 export const indexOfClosingSchedule = (name: ClosingSchedule): number =>
   FIRST_CLOSING.index + CLOSING_SCHEDULES.indexOf(name);

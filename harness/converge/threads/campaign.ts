@@ -9,8 +9,14 @@ import { MAX_DEFAULT_SEARCH_MS, MIN_SCHEDULES } from "../../search/minimum-depth
 import { addCountsByName, sum } from "../../statistics/sums.ts";
 import { type Warning, warning } from "../../verdict/warnings.ts";
 import type { LongRunOutcome } from "../costs/long-run.ts";
+import { VOLUME_LABEL, type VolumeOutcome } from "../costs/volume-run.ts";
 import type { CrdtRef, PlanWithDefaults } from "../plan.ts";
-import { type ClosingSchedule, indexOfClosingSchedule, LONG_RUN_INDEX } from "../schedule/schedule.ts";
+import {
+  type ClosingSchedule,
+  indexOfClosingSchedule,
+  LONG_RUN_INDEX,
+  VOLUME_RUN_INDEX,
+} from "../schedule/schedule.ts";
 import type { Counterexample } from "../search/counterexample.ts";
 import {
   addFailures,
@@ -86,6 +92,7 @@ const MAX_EXTENDED_SEARCH_MS = 300_000;
 const MIN_SCHEDULES_FOR_LARGE_RUNS = 100;
 const MIN_TIME_FOR_LONG_RUN_MS = 10_000;
 const MAX_LARGE_RUN_MS = 20_000;
+const MAX_VOLUME_RUN_MS = 10_000;
 
 /** For each closing schedule: its name in reports, the counter that shows it ran, and what it needs in order to run. */
 const CLOSING_SCHEDULES = {
@@ -149,13 +156,20 @@ export class Campaign {
     // between batches.
     if (facts.actions) this.firstChunk = 1;
     if (timeMs !== undefined) this.untilMs = performance.timeOrigin + this.startedMs + timeMs;
-    const wasStarved = this.plan.index !== LONG_RUN_INDEX && (await this.workLongEnough(pool.threads));
+    const hasSearch = this.plan.index !== LONG_RUN_INDEX && this.plan.index !== VOLUME_RUN_INDEX;
+    const wasStarved = hasSearch && (await this.workLongEnough(pool.threads));
     const elapsedMs = performance.now() - this.startedMs;
     const untested = await this.close(pool.threads[0]!, facts);
     const { costs, failure, notMeasured } = (await this.runLong(pool.threads[0]!, facts)) ?? {};
     if (notMeasured)
       untested.push(`${costs ? "the cost of merging" : "the long run, which measures costs"} (${notMeasured})`);
-    const lateFailures = failure ? [{ index: LONG_RUN_INDEX, counterexample: failure }] : [];
+    const volume = await this.runVolume(pool, costs !== undefined);
+    untested.push(...volume.untested);
+    const lateFailures = [
+      ...(failure ? [{ index: LONG_RUN_INDEX, counterexample: failure }] : []),
+      ...(volume.failure ? [{ index: VOLUME_RUN_INDEX, counterexample: volume.failure }] : []),
+    ];
+    const lateCounts = lateFailures.map(({ counterexample }) => ({ [counterexample.oracle]: 1 }));
     const broken = this.brokenSchedules.toSorted((a, b) => a.index - b.index);
     if (facts.actions && this.failed > 0) this.noteProgress("shrink");
     const found = withoutLesserFailures(this.found);
@@ -168,7 +182,7 @@ export class Campaign {
     const report: CampaignReport = {
       facts: untested.length > 0 ? { ...facts, leftOut: [...(facts.leftOut ?? []), ...untested] } : facts,
       coverage: this.coverage,
-      counts: addCountsByName([found.counts, countFailures(broken).counts, failure ? { [failure.oracle]: 1 } : {}]),
+      counts: addCountsByName([found.counts, countFailures(broken).counts, ...lateCounts]),
       costs,
       broken: broken.length,
       elapsedMs,
@@ -259,6 +273,22 @@ export class Campaign {
     } catch (error) {
       if (!(error instanceof BrokenThread)) throw error;
       return error.wasStopped ? undefined : { notMeasured: `a step ${error.message}` };
+    }
+  }
+
+  /** Runs the volume run. It follows the long run, so the reason for skipping that one covers both. */
+  private async runVolume(pool: ThreadPool, hasLongRunPassed: boolean): Promise<VolumeOutcome> {
+    const { index } = this.plan;
+    const isAlone = index === VOLUME_RUN_INDEX;
+    if (!(isAlone || (hasLongRunPassed && index === undefined)) || this.options.signal?.aborted)
+      return { untested: [] };
+    try {
+      const outcome = await pool.callWithUsualStack("testVolume", isAlone ? undefined : MAX_VOLUME_RUN_MS);
+      if (isAlone) this.coverage.take({ ...outcome.coverage, schedules: 1 });
+      return outcome;
+    } catch (error) {
+      if (!(error instanceof BrokenThread)) throw error;
+      return { untested: error.wasStopped ? [] : [`${VOLUME_LABEL} (a step ${error.message})`] };
     }
   }
 

@@ -28,11 +28,18 @@ export interface ReplicaThread {
   close(): Promise<void>;
 }
 
-/**
- * Starts a thread for running replicas.
- * @param hasLongerDeadline extends the step timeout, to tell a slow step from a hung one
- */
-export type StartThread = (hasLongerDeadline?: boolean) => Promise<ReplicaThread>;
+export interface ThreadOptions {
+  /** Extends the step timeout, to tell a slow step from a hung one. */
+  hasLongerDeadline?: boolean;
+  /** Limits the stack to that of Node's main thread, on which applications run. A worker's is four times as large. */
+  hasUsualStack?: boolean;
+}
+
+/** Starts a thread for running replicas. */
+export type StartThread = (options?: ThreadOptions) => Promise<ReplicaThread>;
+
+/** V8's default of 984 kB, plus the 192 kB that Node reserves on a worker's stack. */
+const USUAL_STACK_MB = (984 + 192) / 1_024;
 
 /**
  * The extended step timeout for confirming a hang. On a busy machine, a new thread's first step alone can take half a
@@ -57,13 +64,14 @@ const STOP_GRACE_MS = 1_500;
 export async function startWorkerThread(
   stepDeadlineMs: number | undefined,
   passOutput?: PassOutput,
+  hasUsualStack = false,
 ): Promise<ReplicaThread> {
   const heartbeat = sharedWords(HEARTBEAT.length);
   const worker = new Worker(resolveDistFile("harness/converge/threads/entry.js"), {
     workerData: heartbeat,
     // A thread inherits Node's flags, and Node refuses to run a file with the --input-type of `node -e`.
     ...(process.execArgv.some((flag) => flag.startsWith("--input-type")) && { execArgv: [] }),
-    resourceLimits: { maxOldGenerationSizeMb: HEAP_LIMIT_MB },
+    resourceLimits: { maxOldGenerationSizeMb: HEAP_LIMIT_MB, ...(hasUsualStack && { stackSizeMb: USUAL_STACK_MB }) },
     ...(passOutput && { stdout: true, stderr: true }),
   });
   if (passOutput) {
@@ -324,8 +332,10 @@ export class ThreadPool {
    * Runs one call on a new, temporary thread with a longer step timeout.
    * @throws BrokenThread or ClosedPool
    */
-  readonly callOnNewThread: CallWorker = (name, ...args) =>
-    this.startAgain(true).then((thread) => thread.call(name, ...args).finally(() => this.end(thread)));
+  readonly callOnNewThread: CallWorker = this.callOnce({ hasLongerDeadline: true });
+
+  /** Like `callOnNewThread`, but a recursion overflows the stack as early as in an application. */
+  readonly callWithUsualStack: CallWorker = this.callOnce({ hasLongerDeadline: true, hasUsualStack: true });
 
   /** Terminates all threads of the pool, including those that are still starting. */
   async close(): Promise<void> {
@@ -333,6 +343,11 @@ export class ThreadPool {
     this.signal?.removeEventListener("abort", this.onAbort);
     await Promise.all([...this.running].map((thread) => this.end(thread)));
     await Promise.allSettled(this.beginning);
+  }
+
+  private callOnce(options: ThreadOptions): CallWorker {
+    return (name, ...args) =>
+      this.startAgain(options).then((thread) => thread.call(name, ...args).finally(() => this.end(thread)));
   }
 
   private readonly onAbort = (): void => {
@@ -344,17 +359,17 @@ export class ThreadPool {
    * Starts a replacement or extra thread. The adapter has loaded before, so a load error is now reported as a crash of
    * the CRDT, and earlier findings are kept.
    */
-  private async startAgain(hasLongerDeadline = false): Promise<ReplicaThread> {
+  private async startAgain(options?: ThreadOptions): Promise<ReplicaThread> {
     try {
-      return await this.startOne(hasLongerDeadline);
+      return await this.startOne(options);
     } catch (error) {
       if (!(error instanceof UsageError)) throw error;
       throw new BrokenThread(`could not be loaded again: ${error.message}`, { index: 0, event: 0, schedule: [] });
     }
   }
 
-  private async startOne(hasLongerDeadline = false): Promise<ReplicaThread> {
-    const start = this.startPrepared(hasLongerDeadline);
+  private async startOne(options?: ThreadOptions): Promise<ReplicaThread> {
+    const start = this.startPrepared(options);
     this.beginning.add(start);
     try {
       return await start;
@@ -363,8 +378,8 @@ export class ThreadPool {
     }
   }
 
-  private async startPrepared(hasLongerDeadline: boolean): Promise<ReplicaThread> {
-    const thread = await this.startThread(hasLongerDeadline);
+  private async startPrepared(options: ThreadOptions | undefined): Promise<ReplicaThread> {
+    const thread = await this.startThread(options);
     this.running.add(thread);
     try {
       if (!this.isClosed) await this.prepare(thread);

@@ -20,6 +20,7 @@ import {
   probeWarnings,
 } from "../adapter/probe-adapter.ts";
 import { type LongRunOutcome, measureCosts } from "../costs/long-run.ts";
+import { testVolume, type VolumeOutcome } from "../costs/volume-run.ts";
 import { type Integers, recordIntegers } from "../format-1.ts";
 import type { CrdtRef, PlanWithDefaults } from "../plan.ts";
 import { offeredProperties } from "../properties.ts";
@@ -213,11 +214,21 @@ export class ReplicaWorker {
 
   /** @param limitMs the processor time after which the long run is abandoned */
   async measureCosts(limitMs: number | undefined): Promise<LongRunOutcome & { coverage: CoverageNumbers }> {
+    const world = this.createWorldForLongRun();
+    return { ...(await measureCosts(world, limitMs)), coverage: world.coverage.numbers() };
+  }
+
+  /** @param limitMs the processor time after which the volume run is abandoned */
+  async testVolume(limitMs: number | undefined): Promise<VolumeOutcome & { coverage: CoverageNumbers }> {
+    const world = this.createWorldForLongRun();
+    return { ...(await testVolume(world, limitMs)), coverage: world.coverage.numbers() };
+  }
+
+  private createWorldForLongRun(): World {
     const { adapter, options } = this.opened.runner.world;
     const { regions, traits } = options;
     adapter.application?.environment?.hideLogs();
-    const world = new World(adapter, { regions, traits, maxEvents: 1, arguments: "unit", heartbeat: this.heartbeat });
-    return { ...(await measureCosts(world, limitMs)), coverage: world.coverage.numbers() };
+    return new World(adapter, { regions, traits, maxEvents: 1, arguments: "unit", heartbeat: this.heartbeat });
   }
 
   /** Shrinks and describes a failure. If it is not reproducible, the result's `oracle` differs from the failure's. */
