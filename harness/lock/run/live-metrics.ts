@@ -1,7 +1,7 @@
 // The metrics that follow the journals as jobs run. The figures of a result change only when a round has been judged,
 // so on a dashboard they would rise in steps, and up to a round after the fault that caused it.
 import { Counter, Gauge, Histogram, Registry } from "@prometheus-io/client";
-import type { LockPlan } from "../../contracts/lock-plan.ts";
+import type { LockPlan, PlannedArm } from "../../contracts/lock-plan.ts";
 import { MAIN_BASELINE } from "../plan/plain-handler.ts";
 import type { JournalListener } from "./live-figures.ts";
 
@@ -9,6 +9,10 @@ import type { JournalListener } from "./live-figures.ts";
 export const BUCKETS_S = [-4, -3, -2, -1, 0, 1].flatMap((power) =>
   [1, 2.5, 5].map((digit) => Number(`${digit}e${power}`)),
 );
+
+/** The locks, and the baseline that has the same handler. */
+export const listShownArms = ({ arms }: LockPlan): PlannedArm[] =>
+  arms.filter(({ name, role }) => role === "lock" || name === MAIN_BASELINE);
 
 export class LiveMetrics implements JournalListener {
   readonly registry = new Registry();
@@ -26,7 +30,7 @@ export class LiveMetrics implements JournalListener {
   });
   private readonly acquires = new Histogram({
     name: "holdfast_live_acquire_seconds",
-    help: "Acquire calls that returned, as they happen, including those during faults",
+    help: "Granted acquire calls, as they happen, including those during faults",
     labelNames: ["lock"],
     buckets: BUCKETS_S,
     registers: [this.registry],
@@ -47,10 +51,10 @@ export class LiveMetrics implements JournalListener {
   private readonly arms: readonly string[];
 
   /** Every series starts at 0, because Prometheus's `increase` ignores the value with which a series appears. */
-  constructor({ arms, rounds, load }: LockPlan) {
+  constructor(plan: LockPlan) {
+    const { rounds, load } = plan;
     // The journals of `--rate max` have only a sample of the cycles.
-    const followed =
-      load.kind === "max" ? [] : arms.filter(({ name, role }) => role === "lock" || name === MAIN_BASELINE);
+    const followed = load.kind === "max" ? [] : listShownArms(plan);
     this.arms = followed.map(({ name }) => name);
     for (const { name: lock, role } of followed) {
       this.jobs.inc({ lock }, 0);

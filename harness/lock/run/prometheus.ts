@@ -12,7 +12,7 @@ import { allLockFigures, listMeasuredFigures } from "../../results/figures/lock.
 import { collectLockMeasurements, type LockFigure } from "../../results/figures/lock-figure.ts";
 import type { Latency, LockResult } from "../../results/lock-schema.ts";
 import { countUpTo } from "../../statistics/histogram.ts";
-import { BUCKETS_S, LiveMetrics } from "./live-metrics.ts";
+import { BUCKETS_S, LiveMetrics, listShownArms } from "./live-metrics.ts";
 
 /** The suffix of each unit's base unit, and the factor that converts to it. */
 const BASE_UNITS: Readonly<Record<FigureUnit, [suffix: string, factor: number]>> = {
@@ -108,7 +108,7 @@ export class MetricsServer {
 
   private constructor(plan: LockPlan) {
     this.live = new LiveMetrics(plan);
-    this.locks = plan.arms.filter(({ role }) => role === "lock").map(({ name }) => name);
+    this.locks = listShownArms(plan).map(({ name }) => name);
     this.figures = collectMetrics(this.locks).metrics();
     this.server = createServer(async (request, response) => {
       if (request.url?.split("?")[0] !== "/metrics") return void response.writeHead(404).end();
