@@ -67,10 +67,13 @@ test("a follow-up job without a backoff is advised to get one, although its orig
   expect(text).toContain("`attempts` and `backoff`");
 });
 
-test("a follow-up job that is added twice needs a jobId, and then passes", async () => {
-  const broken = await run("forwards", "redeliver,worker-terminate", "--bail");
+test.each([
+  ["bull", "redeliver,worker-terminate"],
+  ["shop", "redeliver,worker-kill"],
+])("a follow-up job that is added twice needs a jobId, and then passes (prefix %s)", async (prefix, faults) => {
+  const broken = await run("forwards", faults, "--env", `PREFIX=${prefix}`, "--bail");
   expect(broken.text).toContain("Fix: Add the follow-up job with a `jobId`");
-  const fixed = await run("forwards", "redeliver,worker-terminate", "--env", "FIXED=1");
+  const fixed = await run("forwards", faults, "--env", `PREFIX=${prefix}`, "--env", "FIXED=1");
   expect([broken.exitCode, fixed.exitCode], fixed.text).toEqual([1, 0]);
 });
 

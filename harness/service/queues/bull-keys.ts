@@ -29,6 +29,24 @@ export function listBullQueues(keys: KeyCopies): BullQueue[] {
   return [...queues.values()];
 }
 
+/** Lists the starts, such as `shop:mail:`, for which `keys` has a key in each of these roles. */
+export function listKeyStarts(keys: readonly string[], [role, ...others]: readonly [string, ...string[]]): string[] {
+  return keys
+    .flatMap((key) => (key.endsWith(`:${role}`) ? key.slice(0, -role.length) : []))
+    .filter((keyStart) => others.every((other) => keys.includes(keyStart + other)));
+}
+
+/** The keys that the scripts of BullMQ and Bull use together, and that a program's own script is unlikely to. */
+const SCRIPT_ROLES = [
+  ["meta", "events"],
+  ["meta-paused", "id"],
+  ["stalled", "active"],
+] as const;
+
+/** Whether a command with these keys is one of the scripts that add, take and finish jobs. */
+export const isBullScript = (keys: readonly string[]): boolean =>
+  SCRIPT_ROLES.some((roles) => listKeyStarts(keys, roles).length > 0);
+
 /** Whether only the periodic check for stalled jobs writes this key. */
 export const isOfStalledCheck = (key: string): boolean => /:stalled(-check)?$/.test(key);
 

@@ -4,6 +4,7 @@ import { findKeys } from "../../redis/commands.ts";
 import type { SeenCommand } from "../../search/strategy.ts";
 import { analyzeDataAccess, type DataAccess, toTableId } from "../data/access.ts";
 import type { Catalog, DequeuedJob } from "../data/outcome.ts";
+import { isBullScript } from "./bull-keys.ts";
 import { hasRole } from "./queues.ts";
 
 type RedisCommand = Pick<SeenCommand, "words">;
@@ -21,15 +22,17 @@ function isQueueKey(key: string, { keys }: DequeuedJob): boolean {
 export function isQueueCommand(command: RedisCommand, job: DequeuedJob): boolean {
   if (!command.words) return false;
   const keys = listKeys(command);
-  return keys.length === 0 || keys.some((key) => isQueueKey(key, job));
+  return keys.length === 0 || isBullScript(keys) || keys.some((key) => isQueueKey(key, job));
 }
 
 /**
  * Only the scripts with which Bull and BullMQ add a job use a queue's counter. A worker that sends one adds a follow-up
  * job.
  */
-export const addsJob = (command: RedisCommand): boolean =>
-  listKeys(command).some((key) => hasRole("owns", key) && key.endsWith(":id"));
+export function addsJob(command: RedisCommand): boolean {
+  const keys = listKeys(command);
+  return isBullScript(keys) && keys.some((key) => key.endsWith(":id"));
+}
 
 export const listNonQueueKeys = (command: RedisCommand, job: DequeuedJob): string[] =>
   command.words && !isQueueCommand(command, job) ? listKeys(command) : [];

@@ -3,7 +3,6 @@ import { z } from "zod";
 import type { Assumption } from "../../verdict/property.ts";
 import { assumeRetries } from "../assumptions.ts";
 import type { AppPlan } from "../plan.ts";
-import { hasRole } from "./queues.ts";
 
 type Runner = "stepped" | "timed";
 
@@ -58,7 +57,7 @@ export function findRetrySpanMs(plan: AppPlan): number | undefined {
  * or BullMQ.
  */
 export const adviseOnFollowUp = (keys: readonly string[]): string | undefined =>
-  keys.some((key) => /:wait\b/.test(key) && hasRole("owns", key.replace(/^Redis /, "")))
+  keys.some((key) => /:[^:]+:wait\b/.test(key))
     ? "Add the follow-up job with a `jobId` that names its work, such as `ship-42`: BullMQ rejects integers, and most ids with a colon. The queue ignores that id for as long as it keeps the job, so do not remove it on completion."
     : undefined;
 

@@ -1,3 +1,5 @@
+import { listKeyStarts } from "./bull-keys.ts";
+
 /**
  * A library's defect by which a worker connects again, and never asks for jobs. Each pattern matches a command with its
  * first argument.
@@ -136,7 +138,11 @@ export const hasRole = (role: Role, key: string): boolean => queueWith(role, key
 export function findLibrary(names: readonly string[]): { name: string; owns(name: string): boolean } | undefined {
   const queue = QUEUES.find(({ owns, deliversAgain = owns }) => names.some((name) => deliversAgain?.test(name)));
   if (!queue) return undefined;
-  // The key of the stalled-job check shows a custom prefix, such as `{mail}:outbox:`.
-  const prefixes = names.flatMap((name) => (queue.recheck?.test(name) ? name.replace(queue.recheck, ":") : []));
+  // A custom prefix, such as `{mail}:outbox:`, shows in the key of the stalled-job check. A BullMQ queue without a
+  // worker has no such key.
+  const prefixes = [
+    ...names.flatMap((name) => (queue.recheck?.test(name) ? name.replace(queue.recheck, ":") : [])),
+    ...listKeyStarts(names, ["meta", "events", "id"]),
+  ];
   return { name: queue.name, owns: (name) => queue.owns?.test(name) || prefixes.some((one) => name.startsWith(one)) };
 }
