@@ -107,18 +107,21 @@ function areIndependent({ before, serial, alone }: ViewsByExecutionOrder): boole
  * Whether the result lacks a new value that both sequential orders keep. Two additions to one list do not conflict,
  * even though their order shows.
  */
-function dropsAddition({ concurrent, serial }: ViewsByExecutionOrder, pair: readonly ActionRecord[]): boolean {
+function dropsAddition(outcomes: ViewsByExecutionOrder, pair: readonly ActionRecord[]): boolean {
   const added = pair.map(({ choices }) => choices.fresh);
   const showsAll = (view: unknown) => added.flat().every((value) => viewContainsText(view, value));
-  return added.every(({ length }) => length > 0) && serial.every(([view]) => showsAll(view)) && !showsAll(concurrent);
+  return (
+    added.every(({ length }) => length > 0) &&
+    outcomes.serial.every(([view]) => showsAll(view)) &&
+    !added.flat().every((value) => keepsText(outcomes, value))
+  );
 }
 
 function keepsNeither(outcomes: ViewsByExecutionOrder, pair: readonly ActionRecord[]): boolean {
-  const { concurrent, serial } = outcomes;
   if (pair.some((_, side) => hasWonConflict(outcomes, side))) return false;
   const fresh = pair.flatMap(({ choices }) => choices.fresh);
   const showsAny = (view: unknown) => fresh.some((value) => viewContainsText(view, value));
-  return !showsAny(concurrent) && serial.every(([view]) => showsAny(view));
+  return !fresh.some((value) => keepsText(outcomes, value)) && outcomes.serial.every(([view]) => showsAny(view));
 }
 
 /**
@@ -156,11 +159,7 @@ function isUpdateLost(outcomes: ViewsByExecutionOrder, pair: readonly ActionReco
   // An update does not count as lost if its unique values appear anywhere in the final view, such as in a conflict
   // copy. Numeric fields are checked regardless.
   const own = pair[side]!.choices.fresh;
-  return isUpdateLostInField(
-    outcomes,
-    side,
-    own.length === 0 || own.some((value) => !viewContainsText(outcomes.concurrent, value)),
-  );
+  return isUpdateLostInField(outcomes, side, own.length === 0 || own.some((value) => !keepsText(outcomes, value)));
 }
 
 /**
@@ -168,7 +167,27 @@ function isUpdateLost(outcomes: ViewsByExecutionOrder, pair: readonly ActionReco
  * characters.
  */
 const viewContainsText = (view: unknown, text: string): boolean =>
-  listKeysAndPrimitives(view).some((leaf) => typeof leaf === "string" && leaf.toLowerCase().includes(text));
+  listStrings(view).some((leaf) => leaf.includes(text));
+
+const listStrings = (view: unknown): string[] =>
+  listKeysAndPrimitives(view).flatMap((leaf) => (typeof leaf === "string" ? leaf.toLowerCase() : []));
+
+/**
+ * Whether the concurrent result keeps an inserted text, even if another insert's characters lie between its own. The
+ * string must then have exactly the characters of a sequential result, so that other text cannot supply a lost one.
+ */
+function keepsText({ concurrent, serial }: ViewsByExecutionOrder, text: string): boolean {
+  if (viewContainsText(concurrent, text)) return true;
+  const sortCharacters = (leaf: string): string => [...leaf].sort().join("");
+  const complete = listStrings(serial).flatMap((leaf) => (leaf.includes(text) ? sortCharacters(leaf) : []));
+  return listStrings(concurrent).some((leaf) => isSubsequence(text, leaf) && complete.includes(sortCharacters(leaf)));
+}
+
+function isSubsequence(part: string, whole: string): boolean {
+  let matched = 0;
+  for (const character of whole) if (character === part[matched]) matched += 1;
+  return matched === part.length;
+}
 
 function isUpdateLostInField(outcomes: ViewsByExecutionOrder, side: number, judgesAnyPart: boolean): boolean {
   const { concurrent, before, serial, alone } = outcomes;
