@@ -68,9 +68,7 @@ onLinux("the crash test, which kills a worker after each command of a job", { ti
     "also tests killing only a job's child process, and reports a lost job unless the parent retries it (the parent %s)",
     async ([way, outcome], { expect }) => {
       const { result, why } = await killAtEachStep(atLeastOnce, `WAY=${way}`, "TIMEOUT_S=30");
-      expect(result.crashSteps.otherCrashes, why).toContainEqual(
-        expect.objectContaining({ kind: "child process", outcome }),
-      );
+      expect(result.crashSteps.otherCrashes, why).toMatchObject([{ kind: "child process", outcome }]);
     },
   );
 
@@ -170,9 +168,7 @@ onLinux("the crash test of a worker that claims jobs in batches", { timeout: 1_8
     expect,
   }) => {
     const { result, why } = await runApp([...work, "--env", "SWEEP_MS=60000"], ["node", file]);
-    expect(result.crashSteps.otherCrashes, why).toContainEqual(
-      expect.objectContaining({ kind: "several jobs", outcome: "safe" }),
-    );
+    expect(result.crashSteps.otherCrashes, why).toMatchObject([{ kind: "several jobs", outcome: "safe" }]);
   });
 
   test("reports no lost job when concurrent jobs print to the same output line", async ({ expect }) => {
