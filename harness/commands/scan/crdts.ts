@@ -3,7 +3,7 @@
 import { basename } from "node:path";
 import { formatRerunCommand } from "../../core/config/rerun-command.ts";
 import { type Export, formatImport, listExports, listMembers } from "./exports.ts";
-import { formatTemplate, JAVASCRIPT, type Package, type SourceFile, type Suggestion } from "./project.ts";
+import { formatTemplate, JAVASCRIPT, locate, type Package, type SourceFile, type Suggestion } from "./project.ts";
 import { isFunction, parseSource } from "./syntax.ts";
 
 const CRDT_TYPE = /lww|\b(g|pn|or|2p|mv).?(counter|set|map|register)\b/i;
@@ -59,7 +59,7 @@ function listCrdts({ text, path }: SourceFile): (Export | undefined)[] {
 function suggestTest(owner: Package, file: SourceFile, crdt?: Export): Suggestion {
   const path = `${crdt?.name ?? basename(file.name).replace(JAVASCRIPT, "")}.replicas.mjs`;
   const notes = [
-    formatTemplate(`First save this as ${path}, and replace each TODO:`, [
+    formatTemplate(`First save this as ${locate(path, owner)}, and replace each TODO:`, [
       'import { defineReplicas } from "holdfast";',
       formatImport(crdt, file.name, "crdt"),
       "export default defineReplicas({",

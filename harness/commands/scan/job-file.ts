@@ -2,7 +2,7 @@
 // rows a job needs, so the template fails until it has been filled in.
 import { relative } from "node:path";
 import { formatImport, listExports } from "./exports.ts";
-import { formatTemplate, JAVASCRIPT, type Package, type SourceFile } from "./project.ts";
+import { formatTemplate, JAVASCRIPT, locate, type Package, type SourceFile } from "./project.ts";
 import { formatRun } from "./start-command.ts";
 import { isFunction, nameOf, parseSource, type SyntaxNode } from "./syntax.ts";
 
@@ -20,10 +20,17 @@ const OTHER_LANGUAGES = {
   rb: { runner: "bundle exec ruby", lines: ["id = ARGV[0]", `abort ${TODO}`] },
 };
 
-/** The exported function that contains a call. */
+/** Matches code that waits for something, or that begins an inner function. */
+const OTHER_WORK = /\bawait\b.*[;\n]|=>|\bfunction\b/;
+
+/** The exported function that begins with this call. One that first does other work may be a handler or a server. */
 const findExportedCaller = ({ file, offset }: AddCall) =>
   listExports(parseSource(file.text, file.path) ?? { type: "Program", body: [] }).find(
-    ({ value }) => isFunction(value) && value.start <= offset && offset < value.end,
+    ({ value }) =>
+      isFunction(value) &&
+      value.start <= offset &&
+      offset < value.end &&
+      !OTHER_WORK.test(file.text.slice(value.body?.start, offset)),
   );
 
 /** The value of `--start`, and the note with its file. @param owner the package in whose folder the command runs */
@@ -36,7 +43,7 @@ export function suggestJobFile(worker: SourceFile, adds: readonly AddCall[], own
     comments.push(`The application adds it in ${path}:${add.file.text.slice(0, add.offset).split("\n").length}.`);
   const suggest = (name: string, command: string, lines: readonly string[]) => ({
     start: `${command} {id}`,
-    note: formatTemplate(`First save this as ${name}, and replace its TODO line:`, lines),
+    note: formatTemplate(`First save this as ${locate(name, owner)}, and replace its TODO line:`, lines),
   });
   if (!isNode) {
     const extension = worker.name.endsWith(".py") ? "py" : "rb";
@@ -55,6 +62,7 @@ export function suggestJobFile(worker: SourceFile, adds: readonly AddCall[], own
     `  throw new Error(${TODO});`,
     ...(caller ? [`  await ${caller.name ?? "enqueue"}(${parameters});`] : []),
     "}",
+    "// Open connections would keep the process running. Await every write, or this exit drops it.",
     "createJob(process.argv[2]).then(() => process.exit());",
   ]);
 }

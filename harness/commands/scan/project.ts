@@ -47,6 +47,9 @@ export interface Suggestion {
 /** A note that shows the lines of a file for the user to save. */
 export const formatTemplate = (heading: string, lines: readonly string[]): string => [heading, ...lines].join("\n  ");
 
+/** The path of a package's file, from the scanned folder. */
+export const locate = (name: string, { root, folder }: Package): string => relative(root, join(folder, name));
+
 export const JAVASCRIPT = /\.[cm]?[jt]sx?$/;
 const TEST_FILE = /(^|\/)(__)?(tests?|specs?|e2e|mocks?|fixtures)(__)?\/|[._-](test|spec)\.\w+$|Spec\.\w+$|(^|\/)test_/;
 const GENERATED = ["node_modules", "dist", "build", "out", "coverage", "vendor", "venv", "harness-results"];

@@ -56,16 +56,15 @@ const OTHER_STORE = /sqlite|libsql|prisma|supabase|dynamodb|firebase|firestore|m
 
 export const QUEUE_NAMES: readonly string[] = ["BullMQ", "Bull", ...OTHER_QUEUES.map(({ name }) => name)];
 
+/** Of several workers, the one that the project's own scripts start is the real one. */
+const compareStarts = (a: { start: StartCommand }, b: { start: StartCommand }): number =>
+  (a.start.rank ?? Number.MAX_SAFE_INTEGER) - (b.start.rank ?? Number.MAX_SAFE_INTEGER);
+
 export function findWorkers(packages: readonly Package[], graph: ImportGraph): Suggestion[] {
   const queues = readQueues(packages);
-  // Of a queue's workers, the one that the project's own scripts start is the real one.
   const workers = queues.workers
     .map((worker) => ({ worker, start: findStartCommand(worker.owner, graph, { file: worker.file, packages }) }))
-    .sort(
-      (a, b) =>
-        Number(b.worker.queue !== undefined) - Number(a.worker.queue !== undefined) ||
-        (a.start.rank ?? Number.MAX_SAFE_INTEGER) - (b.start.rank ?? Number.MAX_SAFE_INTEGER),
-    )
+    .sort((a, b) => Number(b.worker.queue !== undefined) - Number(a.worker.queue !== undefined) || compareStarts(a, b))
     .filter(({ worker }, at, all) => all.findIndex((other) => other.worker.queue === worker.queue) === at);
   return [
     ...workers.map(({ worker, start }) => suggestWorkerTest(worker, start, queues, packages, graph)),
@@ -162,12 +161,15 @@ function findOtherWorkers(owner: Package, packages: readonly Package[], graph: I
   return OTHER_QUEUES.flatMap(({ name, pattern, add, start: startOf }) => {
     const isNode = startOf === undefined;
     if (isNode && !Object.hasOwn(owner.manifest.dependencies, name.toLowerCase())) return [];
-    const file = owner.sources.find(
-      (one) => !one.isTest && JAVASCRIPT.test(one.name) === isNode && pattern.test(one.text),
-    );
-    if (!file) return [];
-    const module = file.name.replace(/(\/__init__)?\.py$/, "").replaceAll("/", ".");
-    const start = isNode ? findStartCommand(owner, graph, { file, packages }) : { owner, line: startOf(module, owner) };
+    const toModule = (file: SourceFile) => file.name.replace(/(\/__init__)?\.py$/, "").replaceAll("/", ".");
+    const findStart = (file: SourceFile): StartCommand =>
+      isNode ? findStartCommand(owner, graph, { file, packages }) : { owner, line: startOf(toModule(file), owner) };
+    const [worker] = owner.sources
+      .filter((one) => !one.isTest && JAVASCRIPT.test(one.name) === isNode && pattern.test(one.text))
+      .map((file) => ({ file, start: findStart(file) }))
+      .sort(compareStarts);
+    if (!worker) return [];
+    const { file, start } = worker;
     return suggestWithJobFile({ title: `A ${name} worker`, file, start, adds: listAdds(owner, file, add) }, packages);
   });
 }

@@ -144,6 +144,16 @@ describe("a worker", () => {
       "app --bullmq q -- npm run worker",
     ],
     [
+      "pg-boss, beside a worker that nothing starts",
+      {
+        "package.json": manifest(["pg-boss"], { "start:worker": "node main.js" }),
+        "history.js": 'boss.work("history", run);',
+        "mail.js": 'boss.work("mail", run);',
+        "main.js": 'import "./mail.js";',
+      },
+      "app --start 'node holdfast.job.mjs {id}' --postgres empty -- npm run start:worker",
+    ],
+    [
       "Celery",
       { "shop/tasks.py": 'app = Celery("shop")' },
       "app --start 'python holdfast_job.py {id}' -- celery -A shop.tasks worker",
@@ -152,6 +162,28 @@ describe("a worker", () => {
     expect(await listCommands(files)).toEqual([command]);
   });
 });
+
+test.each([
+  ["only adds the job", 'async (to) => {\n  await boss.send("mail", { to });\n}', true],
+  ["starts a server", '() => app.post("/mail", (request) => boss.send("mail", request.body))', false],
+  [
+    "is a handler that retries",
+    'async (job) => {\n  if (await send(job)) return;\n  await boss.send("mail", job);\n}',
+    false,
+  ],
+])(
+  "a job file belongs in its package, and calls only a function that just adds the job (one that %s)",
+  async (_, source, isCalled) => {
+    const cwd = project({
+      "backend/package.json": manifest(["pg-boss"]),
+      "backend/worker.js": 'boss.work("mail", run);',
+      "backend/mail.js": `export const queueMail = ${source};`,
+    });
+    const text = formatScan(await scanProject(cwd), cwd);
+    expect(text).toMatch(/save this as backend\/holdfast\.job\.mjs.*adds it in mail\.js:\d/s);
+    expect(text.includes("await queueMail("), text).toBe(isCalled);
+  },
+);
 
 test.each([
   [{ scripts: { "db:migrate": "x", "migrate:undo": "x" } }, "'npm run db:migrate'"],
