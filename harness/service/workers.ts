@@ -206,6 +206,9 @@ export function startWorkers(options: WorkersOptions): Workers {
 /** For faults that act inside a worker. Never called, because a plan with such a fault is refused. */
 const refuseInside = () => Promise.reject(new Error("this fault works only with Holdfast's built-in workers"));
 
+export const OWN_PORT_ADVICE =
+  "Each worker must listen on its own PORT. If it reads another variable, add --env 'NAME={http}'. If no variable sets the port, add --workers 1 --env PORT=THAT_PORT.";
+
 function refusal(
   command: readonly string[],
   { code, signal, error }: ProgramExit,
@@ -227,7 +230,7 @@ function refusal(
     code === 0
       ? "A worker must keep running: if it daemonizes, start it in the foreground."
       : lines.some((line) => /EADDRINUSE|address already in use/i.test(line))
-        ? "Each worker must listen on its own PORT. For a program with a fixed port, add --workers 1 --env PORT=THAT_PORT."
+        ? OWN_PORT_ADVICE
         : "Check its output. If it needs a file or a server outside the sandbox, add --allow-write or --allow-port.";
   return new UsageError(
     `${name} ${how} after ${(livedMs / 1000).toFixed(1)} s, before it had done any work. ${advice}${quotedLines(lines)}`,

@@ -73,6 +73,7 @@ test.each([
 ])("a follow-up job that is added twice needs a jobId, and then passes (prefix %s)", async (prefix, faults) => {
   const broken = await run("forwards", faults, "--env", `PREFIX=${prefix}`, "--bail");
   expect(broken.text).toContain("Fix: Add the follow-up job with a `jobId`");
+  expect(broken.rows.at(-1), broken.text).toBe("not tested: --bail ended the run");
   const fixed = await run("forwards", faults, "--env", `PREFIX=${prefix}`, "--env", "FIXED=1");
   expect([broken.exitCode, fixed.exitCode], fixed.text).toEqual([1, 0]);
 });
@@ -147,4 +148,20 @@ test("a worker without a source of jobs gets the command to run", async () => {
     /listens on the BullMQ queue mail\..* harness app --bullmq mail .*-- node known-queue.mjs plain/,
   );
   expect(exitCode).toBe(64);
+});
+
+test.each([
+  ["nothing", "process.exit()"],
+  ["only a row", "new(require(`ioredis`))(process.env.REDIS_URL).set(`order`,1).then(()=>process.exit())"],
+])("a producer that exits after storing %s is told to await its write", async (_, code) => {
+  const options = ["--start", `node -e '${code}' {id}`, "--start-within", "20s", "--only-faults", "redeliver"];
+  const { exitCode, text } = await runWorkerTest(options, "node known-queue.mjs plain");
+  expect([exitCode, text]).toEqual([2, expect.stringContaining("exited before its write was sent")]);
+});
+
+test("workers that share a port get one piece of advice", async () => {
+  const server = "require(`net`).createServer().listen(process.env.ADMIN_PORT)";
+  const options = ["--bullmq", "mail", "--env", `ADMIN_PORT=${await freePort()}`];
+  const { exitCode, text } = await runWorkerTest(options, `node -e ${server}`);
+  expect([exitCode, text.match(/NAME=\{http\}|THAT_PORT/g)], text).toEqual([64, ["NAME={http}", "THAT_PORT"]]);
 });

@@ -96,6 +96,7 @@ export async function recordAppRun(request: AppRequest, io: CommandIo): Promise<
       for (const runner of runners)
         if (continues()) await runRows[runner]();
         else if (runner === "timed" && request.bail) timed.leftOut = ["all trials (--bail)"];
+      seen.hasBailed = request.bail && listNewFindings().length > 0;
     } catch (error) {
       if (error instanceof HarnessError && !io.signal.aborted) {
         discardRunButKeepOutput(error, run.folder, io.cwd);

@@ -56,6 +56,8 @@ export interface WorkerObservations extends Pick<AppResult, "redelivery" | "cras
   leftOut: string[];
   /** Why the remaining faults could not be tested. */
   obstacle?: string | undefined;
+  /** True if `--bail` has ended the run at a failure. */
+  hasBailed?: boolean;
   /** True if the job fails without any fault. Nothing else is then tested. */
   hasFailedAlone?: boolean;
   /** Set if that failure is a defect, which `obstacle` describes. */
@@ -229,7 +231,15 @@ function explainUntested(seen: WorkerObservations, { fault, situation }: Row): s
   const outcome = seen.outcomes[fault as StagedFault];
   const ofRedelivery = isSearched(fault) && seen.redelivery?.properties?.find(({ state }) => state === "not tested");
   if (ofRedelivery && ofRedelivery.state === "not tested") return ofRedelivery.message;
-  if (!outcome) return seen.obstacle ?? `The run did not bring about this situation: ${situation}.`;
+  // The search comes first, so only a failure of its own can have ended it.
+  const wasSkipped =
+    seen.hasBailed &&
+    (!isSearched(fault) || seen.redelivery?.properties?.some(({ state }) => state === "violated") !== false);
+  if (!outcome)
+    return (
+      seen.obstacle ??
+      (wasSkipped ? "--bail ended the run." : `The run did not bring about this situation: ${situation}.`)
+    );
   if ("obstacle" in outcome) return `The fault ${fault} was not tested, because ${outcome.obstacle}.`;
   const open = outcome.find((step) => step.outcome === "unknown");
   if (open?.isLoggedLate) return LOGGED_LATE_MESSAGE;
@@ -238,6 +248,12 @@ function explainUntested(seen: WorkerObservations, { fault, situation }: Row): s
     ? ` Holdfast could not advance the clocks, because ${fixedClockReason}.`
     : " A run on a fast clock was inconclusive.";
   return `After the fault ${fault} at ${open?.after}, the job was still stored at the end of the wait.${clocks} Set a deadline with --recover-within 15m.`;
+}
+
+/** A failed run's verdict names only its defects, so a row that was not tested must give its own reason. */
+function addReason(seen: WorkerObservations, row: Row): Row {
+  if (row.state !== "not tested" || row.outcome !== "") return row;
+  return { ...row, outcome: explainUntested(seen, row).split(/\.(?:\s|$)| \(/, 1)[0]! };
 }
 
 function listLimits(seen: WorkerObservations, plan: AppPlan, property: string): Limit[] {
@@ -415,6 +431,8 @@ export function addSteppedRows(timed: AppResult, plan: AppPlan, seen: WorkerObse
       const name = `${row.fault}${canRun(row.fault, "timed") ? " at every step" : ""}`;
       return `${name} (${explainUntested(seen, row).split(/\.(\s|$)/, 1)[0]})`;
     });
+  const hasFailed = timed.status !== "interrupted" && verdictOf(properties) === "failed";
+  const shownRows = hasFailed ? rows.map((row) => addReason(seen, row)) : rows;
   const sum = (field: "offered" | "lost" | "twice") => trials.reduce((total, trial) => total + trial[field], 0);
   return {
     ...timed,
@@ -429,7 +447,7 @@ export function addSteppedRows(timed: AppResult, plan: AppPlan, seen: WorkerObse
     trials: [...timedTrials, ...trials],
     worker: {
       job: job && { calls: job.calls, uncountedCalls: job.uncountedCalls, data: job.data, logs: job.logs },
-      rows: job || !plan.workerFaults ? rows : [],
+      rows: job || !plan.workerFaults ? shownRows : [],
     },
     jobs: {
       ...jobs,

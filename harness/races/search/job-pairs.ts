@@ -31,10 +31,10 @@ const SECOND_JOB_WITHOUT_EFFECT = "job 2 does nothing, so add the data that it n
 /**
  * Whether the second job does its work when it runs alone. It may lack a row that the user prepared only for the first.
  */
-function doesWork(first: ActionProfile, second: ActionProfile | undefined): boolean {
+function doesWork(first: ActionProfile, second: ActionProfile): boolean {
   const hasWrite = ({ steps }: ActionProfile, isCall: boolean) =>
     steps.some(({ isWrite, sql, words }) => isWrite && (!isCall || (sql === undefined && words === undefined)));
-  return second?.hasEffect === true && [true, false].every((one) => !hasWrite(first, one) || hasWrite(second, one));
+  return second.hasEffect && [true, false].every((one) => !hasWrite(first, one) || hasWrite(second, one));
 }
 
 export class JobPairTester {
@@ -65,6 +65,8 @@ export class JobPairTester {
     const early = afterAdd
       .filter((task) => own.some((command) => pausesAt(task, command)))
       .map((task) => ({ ...task, phase: "faults" as const }));
+    // The second job has no profile if the run ended first, or if its runs differed. The search reports either.
+    if (!second) return early;
     if (!doesWork(first, second)) {
       this.outcome.obstacle = SECOND_JOB_WITHOUT_EFFECT;
       return early;

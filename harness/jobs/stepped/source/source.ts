@@ -30,6 +30,7 @@ import { readKnownJobs } from "../../../service/queues/known-jobs.ts";
 import { hasRole } from "../../../service/queues/queues.ts";
 import { type LoadedScenario, loadStubsAndIgnores } from "../../../service/scenario/load.ts";
 import { JOB_PAIR_SCENARIO, type ScenarioOutline } from "../../../service/scenario/trial.ts";
+import { OWN_PORT_ADVICE } from "../../../service/workers.ts";
 import { explainRefusals, FailingJob, UntestableJob, watchFirstRun } from "./first-run.ts";
 import { captureFollowUp } from "./follow-up.ts";
 import { classifyJobRow } from "./job-row.ts";
@@ -47,6 +48,8 @@ const NOT_CONNECTED =
   "No worker is connected to this run's servers. Holdfast sets REDIS_URL, REDIS_HOST and REDIS_PORT, and PORT is a free port for HTTP. If the worker reads Redis's address elsewhere, add --env 'NAME={url}' or --env 'NAME={port}'.";
 const NO_POSTGRES =
   "This run has no PostgreSQL. If the worker needs one, add --postgres with its schema, or --postgres empty.";
+const EXITED_EARLY =
+  "It may have exited before its write was sent: await that write, or remove the call that ends the process.";
 const SLOW_JOB_IDLE_THRESHOLD_MS = 500;
 /**
  * The idle time after which a job counts as finished: its longest observed gap, plus a margin for late timers and slow
@@ -181,7 +184,7 @@ export class JobSource implements ActionSource {
     if (processes.pauseTimeout) throw new UntestableJob(processes.pauseTimeout);
     if (added.names.length === 0)
       throw new UntestableJob(
-        `The --start command stored nothing in this run's Redis or PostgreSQL. ${forcedEnd ?? "Make it use REDIS_URL or DATABASE_URL."}`,
+        `The --start command stored nothing in this run's Redis or PostgreSQL. ${forcedEnd ?? `${EXITED_EARLY} It must also use REDIS_URL or DATABASE_URL.`}`,
       );
     const jobs = await readKnownJobs(data, started.keys);
     const queued = await data.makeCheckpoint();
@@ -205,9 +208,11 @@ export class JobSource implements ActionSource {
     )?.kind;
     if (processes.pauseTimeout) throw new UntestableJob(processes.pauseTimeout);
     if (sources.length === 0) {
-      if (forcedEnd && jobs.length === 0 && traffic.connectionCount > 0)
+      // Bull and BullMQ would list a job in any of their queues.
+      const whyMissing = forcedEnd ?? (listBullQueues(started.keys).length > 0 && EXITED_EARLY);
+      if (whyMissing && jobs.length === 0 && traffic.connectionCount > 0)
         throw new UntestableJob(
-          `No worker took a job, and --start may not have added one: it had stored only ${added.names.slice(0, 5).join(", ")}. ${forcedEnd}`,
+          `No worker took a job, and --start may not have added one: it had stored only ${added.names.slice(0, 5).join(", ")}. ${whyMissing}`,
         );
       const advice =
         traffic.connectionCount > 0 ? `Check the queue's name${describeServedQueues(started.keys)}.` : NOT_CONNECTED;
@@ -292,7 +297,8 @@ export class JobSource implements ActionSource {
   explainError(deployment: Deployment, error: UsageError): UsageError {
     // Mention TLS only after a failure, because the job may not need the connection that uses it.
     if (deployment.tlsClient) error.message = `${adviseOnRedisTls(deployment.tlsClient)}\n${error.message}`;
-    if (error.code === "PROGRAM_ENDED") error.message += explainExit(deployment);
+    if (error.code === "PROGRAM_ENDED" && !error.message.includes(OWN_PORT_ADVICE))
+      error.message += explainExit(deployment);
     if (error instanceof FailingJob || error.code === "OWN_SERVER") return error;
     // Timing decides whether a worker without Redis fails its start or its job, so both must give the same verdict.
     const refusal = explainRefusals(deployment) || (deployment.tlsClient && error.message);
@@ -364,7 +370,7 @@ function explainExit({ processes, hasPostgres }: Deployment): string {
   const given = processes.members.map(({ port }) => port);
   const fixed = listListeningPorts(processes.listPids()).find((port) => !given.includes(port));
   if (fixed !== undefined)
-    return `\nAnother worker listens on port ${fixed}, which only one can do. If a variable sets that port, give each worker its own with --env 'NAME={http}'.`;
+    return `\nAnother worker listens on port ${fixed}, which only one can do. ${OWN_PORT_ADVICE}`;
   return hasPostgres ? "" : `\n${NO_POSTGRES}`;
 }
 
