@@ -56,7 +56,8 @@ export function buildServerSweepReport(result: LockResult, sweep: ParameterSweep
   const stages = columns.flatMap(({ servers, from }): ReportBlock[] =>
     stageTables(from.result).flatMap((block) => [`With ${servers}:`, block]),
   );
-  const tables = [table, assertionTable(result)].flatMap((one) => (one ? { table: one } : []));
+  const blocksOf = (one: ReportTable | undefined): ReportBlock[] => (one ? [{ table: one }] : []);
+  const figures = [...blocksOf(table), ...stages, ...blocksOf(assertionTable(result))];
   return {
     ...usual,
     kind: "sweep",
@@ -68,11 +69,11 @@ export function buildServerSweepReport(result: LockResult, sweep: ParameterSweep
       ...(usual.warnings ?? []),
       ...ofEach(({ from }) => [...warnOfFailedCalls(from.result), ...warnOfStalls(from.result)]),
     ],
-    terminalSummary: { figures: tables, notes, isForEveryVerdict: true },
+    terminalSummary: { figures, notes, isForEveryVerdict: true },
     sections: [
       ...usual.sections.filter(({ id }) => id === "findings"),
       { id: "stages", title: "Stages of the load", blocks: stages },
-      { id: "table", title: "Every figure", notInTerminal: true, blocks: detailed ? [{ table: detailed }] : [] },
+      { id: "table", title: "Every figure", notInTerminal: true, blocks: blocksOf(detailed) },
     ],
   };
 }
