@@ -10,12 +10,13 @@ import type { RunResult } from "../../harness/results/result-schema.ts";
 const withoutTargets = ({ plan }: LockResult): string => plan.faultsText.replaceAll(/target=[^,)]*/g, "");
 
 /**
- * Whether two runs' faults differ only because of their seeds. Faults from a file, which may have been edited, must
- * match except for their targets.
+ * Whether two runs' faults differ only because of their seeds. A long run stores one round, which has a seed of its
+ * own. Faults from a file, which may have been edited, must match except for their targets.
  */
 export function faultsDifferOnlyBySeed(base: LockResult, head: LockResult): boolean {
   const [asked, askedNow] = [base, head].map(({ config }) => [config.faults ?? []].flat().join("\n"));
-  if (base.seed === head.seed || asked !== askedNow) return false;
+  const isSameDraw = base.seed === head.seed && base.parts?.shown === head.parts?.shown;
+  if (isSameDraw || asked !== askedNow) return false;
   const namesFile = /\.(ya?ml|json)$/im.test(asked ?? "");
   return withoutTargets(base) === withoutTargets(head) || (asked !== "" && !namesFile);
 }

@@ -42,6 +42,8 @@ test.each([
   },
 );
 
+const longRun = (shown, faultsText) => ({ ...lock, parts: { shown }, plan: { ...lock.plan, faultsText } });
+
 test.each([
   ["seed", lock, { ...lock, seed: 1 }],
   ["seed", app, { ...app, seed: 1 }],
@@ -49,6 +51,7 @@ test.each([
   ["kind!", lock, { ...lock, kind: "bench" }],
   ["length of a round, ms!", lock, { ...lock, plan: { ...lock.plan, roundMs: 1 } }],
   ["faults as planned!", lock, { ...lock, plan: { ...lock.plan, faultsText: "other" } }],
+  [undefined, longRun(1, "worker-stop(target=worker:1)"), longRun(4, "worker-stop(target=worker:2)")],
   ["topology of the run!", lock, { ...lock, topology: "cluster" }],
   ["threads used!", converge, { ...converge, threads: 99 }],
   ["schedule generator", converge, { ...converge, generator: 99 }],
