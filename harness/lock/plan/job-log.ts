@@ -1,4 +1,4 @@
-// Reads a log of jobs as people export it: CSV or JSON lines, with a time, and optionally a key and a duration.
+// Reads a log of jobs as people export it: CSV or JSON, with a time, and optionally a key and a duration.
 // Keys become numbers, so that no name from the log reaches a plan, a report or Redis.
 import { CsvError, parse } from "csv-parse/sync";
 import { parseDurationMs, UnitError } from "../../core/config/units.ts";
@@ -34,25 +34,32 @@ type Row = Readonly<Record<number | string, unknown>>;
  */
 export function parseJobLog(text: string, roles: readonly ColumnRole[]): JobLog {
   const reader = new RowReader(roles);
-  if (/^\s*\[/.test(text))
-    throw new UnitError("it is a JSON array. Write one job on each line: jq -c '.[]' does that.");
-  // A comment or a Markdown fence must not make JSON lines look like CSV.
-  if (/^\s*(?:(?:\/\/|#|`).*\n\s*)?\{/.test(text)) readJsonLines(text, reader);
+  const firstData = text.split("\n", MAX_TITLE_LINES).find(hasData)?.trim() ?? "";
+  if (firstData.startsWith("[")) readJsonArray(text, reader);
+  else if (firstData.startsWith("{")) readJsonLines(text, reader);
   else readCsv(text, reader);
   if (reader.log.timesMs.length < 2) throw new UnitError("it needs at least two jobs.");
   return reader.log;
 }
 
+/** False for an empty line, a comment and a Markdown fence. */
+const hasData = (line: string): boolean => !/^\s*(?:$|\/\/|#|```)/.test(line);
+
 function readJsonLines(text: string, reader: RowReader): void {
-  for (const [index, line] of text.split("\n").entries()) {
-    if (line.trim() === "") continue;
-    atLine(index + 1, () => {
-      const row = tryParseJson(line);
-      if (typeof row !== "object" || row === null) throw new UnitError("each line must be one JSON object.");
-      reader.columns ??= findColumns(Object.keys(row), reader.roles, Object.keys(row));
-      reader.add(row as Row);
-    });
-  }
+  for (const [index, line] of text.split("\n").entries())
+    if (hasData(line)) atPlace(`line ${index + 1}`, () => addJsonRow(tryParseJson(line), reader));
+}
+
+function readJsonArray(text: string, reader: RowReader): void {
+  const rows = tryParseJson(text);
+  if (!Array.isArray(rows)) throw new UnitError("it is no valid JSON array. Write one JSON object on each line.");
+  for (const [index, row] of rows.entries()) atPlace(`item ${index + 1}`, () => addJsonRow(row, reader));
+}
+
+function addJsonRow(row: unknown, reader: RowReader): void {
+  if (typeof row !== "object" || row === null) throw new UnitError("each job must be one JSON object.");
+  reader.columns ??= findColumns(Object.keys(row), reader.roles, Object.keys(row));
+  reader.add(row as Row);
 }
 
 const findDelimiter = (line: string): string =>
@@ -78,6 +85,10 @@ function findTable(text: string): { line: number; delimiter: string } {
   return { line: 1, delimiter: findDelimiter(/^(?!#).*\w.*/m.exec(text)?.[0] ?? "") };
 }
 
+/** A spreadsheet may end with a row of sums, which has no time. */
+const isTotal = (cells: readonly string[], { time }: Columns): boolean =>
+  /^(?:grand )?(?:total|sum)\b/i.test(cells[0]!) && !/^\d/.test(cells[Number(time!.field)] ?? "");
+
 function readCsv(text: string, reader: RowReader): void {
   // Spreadsheets may name their separator in a first line.
   const named = /^sep=(.)\n/.exec(text)?.[1];
@@ -92,7 +103,7 @@ function readCsv(text: string, reader: RowReader): void {
     if (isFirst) width = cells.length;
     if (cells.slice(width).some((cell) => cell !== ""))
       throw new UnitError(`it has more than the ${width} columns of the first row. Quote values with "${delimiter}".`);
-    if (!isHeader) reader.add(cells as unknown as Row);
+    if (!isHeader && !isTotal(cells, reader.columns)) reader.add(cells as unknown as Row);
   }
   try {
     parse(text, {
@@ -105,7 +116,7 @@ function readCsv(text: string, reader: RowReader): void {
       relax_quotes: true,
       skip_records_with_empty_values: true,
       on_record(cells: string[], { lines }) {
-        atLine(lines, () => addRow(cells));
+        atPlace(`line ${lines}`, () => addRow(cells));
         return null;
       },
     });
@@ -114,11 +125,11 @@ function readCsv(text: string, reader: RowReader): void {
   }
 }
 
-function atLine(line: number, read: () => void): void {
+function atPlace(place: string, read: () => void): void {
   try {
     read();
   } catch (error) {
-    throw error instanceof UnitError ? new UnitError(`line ${line}: ${error.message}`) : error;
+    throw error instanceof UnitError ? new UnitError(`${place}: ${error.message}`) : error;
   }
 }
 

@@ -22,6 +22,9 @@ test.each([
   '\nKey;Duration (s);Timestamp;Note\n\n"a;b";0,0015;2027-01-09 08:00:01,25;x\n;;;\n"a;b";0,04;2027-01-09 08:00:00;\n',
   "1799481600\ta\t40ms\n1799481601.25\ta\t1.5ms",
   "Jobs, as exported\n\nDetails;;Values\ntime;key;duration_ms\n1799481600;a;40\n1799481601,25;a;1,5",
+  "key,time,duration_ms\ntotal,1799481600,40\ntotal,1799481601.25,1.5\nTotal,,41.5",
+  '[\n{"ts":1799481600,"key":7,"durationMs":40},\n{"ts":1799481601.25,"key":7,"durationMs":1.5}]',
+  '```json\n{"ts":1799481600,"key":7,"durationMs":40}\n{"ts":1799481601.25,"key":7,"durationMs":1.5}\n```',
   "1799481600,start,40ms\n1799481601.25,start,1.5ms",
   "offset_ms,key,duration_us\n500,a,40000\n1750,a,1.5E+03",
   '{"ts":1799481600000,"key":7,"durationMs":40}\n\n{"ts":1799481601250,"key":7,"durationMs":1.5}\n',
@@ -44,8 +47,8 @@ test.each([
   ["time;duration_ms\n1799481600;1.500", "is ambiguous"],
   ["1799481600,40", "Add a header"],
   ['{"time":1799481600,"key":"a"}\n{"time":1799481601}', "line 2: the key is missing"],
-  ['// exported\n{"time":1799481600}', "line 1: each line must be one JSON object"],
-  ["Jobs\ntime,key\n1799481600,a\nTotal,1", "line 4: the time is not valid"],
+  ['{"time":1799481600}\n{"time":', "line 2: each job must be one JSON object"],
+  ["Jobs\ntime,key\n1799481600,a\nlater,b", "line 4: the time is not valid"],
   ["time,key\n", "at least two jobs"],
 ])("an unclear log is refused: %j", (text, message) => {
   expect(() => read(text)).toThrow(message);
