@@ -69,8 +69,12 @@ function judgeCapacity(assertion: LockAssertion, arm: string, { points, knees = 
     failed?.assertions?.some(({ state }) => state === "violated") ||
     (failed?.assertions?.every(({ state }) => state === "held") !== false &&
       isWithinLimit(assertion, inUnit(withoutLock?.heldPerSecond ?? 0)));
-  if (failed && isLockAtFault && inUnit(failed.value) <= assertion.limit)
-    return judgeReading(assertion, arm, { value });
+  if (failed && isLockAtFault && inUnit(failed.value) <= assertion.limit) {
+    const missed = judgeReading(assertion, arm, { value });
+    // If even the lowest rate failed, the capacity is unknown, but not 0.
+    const message = `Even ${failed.value}/s was not sustained, which misses ${assertion.text}.`;
+    return heldPerSecond === null ? { ...missed, value: null, message } : missed;
+  }
   const doubt = isLockAtFault
     ? "The limit lies between the rates that were tried. Name the rates, as in --sweep rate=900/s,1000/s."
     : "The machine or the workers ended the sweep, so the lock may reach more. Use a faster or quieter machine.";

@@ -156,3 +156,11 @@ test("in a rate sweep, a limit on the rate judges the capacity, and fails only i
   expect(judgeRates({ 100: "held", 200: "violated" }, "rate>=150/s")[2]).toBe("not tested");
   expect(judgeRates({ 100: "held", 200: "not tested" }, "rate>=300/s")[2]).toBe("not tested");
 });
+
+test("a sweep whose lowest rate fails does not call the capacity 0", () => {
+  const points = [{ name: "a", role: "lock", value: 100, assertions: [{ state: "violated" }] }];
+  const sweep = { of: "rate", points, knees: [{ arm: "a", ...findSaturationPoint(points) }] };
+  expect(judgeSweep(sweep, [parseAssertion("rate>=300/s")], String)).toMatchObject([
+    { state: "violated", value: null, message: "Even 100/s was not sustained, which misses rate>=300/s." },
+  ]);
+});
