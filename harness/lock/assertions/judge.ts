@@ -109,8 +109,13 @@ function read(
     return { ...reading, doubt: `But Holdfast assumed a short detection time. ${STATE_DETECTION_TIME}` };
   // Workers that compete for keys send no PINGs.
   const lacksPings = figure.phase === "rounds" && !from.arm.reference;
-  return lacksPings ? { ...reading, doubt: reading.doubt ?? doubtTiming(assertion, figure, from, reading) } : reading;
+  if (!lacksPings && !waitsForOtherJobs(figure, from)) return reading;
+  return { ...reading, doubt: reading.doubt ?? doubtTiming(assertion, figure, from, reading) };
 }
+
+/** A wait for a shared key adds up the delays of all jobs before it, so the delay of one PING does not bound it. */
+const waitsForOtherJobs = (figure: LockFigure, { result }: LockFigureSource): boolean =>
+  (figure === lockFigures.grant || figure === lockFigures.response) && (result?.config.keys ?? "per-job") !== "per-job";
 
 function readCount(assertion: LockAssertion, figure: LockCount, from: LockFigureSource): Reading | undefined {
   const { seen, n } = figure.read(from)!;

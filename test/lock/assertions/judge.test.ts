@@ -164,3 +164,20 @@ test("a sweep whose lowest rate fails does not call the capacity 0", () => {
     { state: "violated", value: null, message: "Even 100/s was not sustained, which misses rate>=300/s." },
   ]);
 });
+
+test.each([
+  ["zipf(200)", 1, 140, "not tested"],
+  ["zipf(200)", 1, 900, "violated"],
+  ["zipf(200)", 0.1, 140, "violated"],
+  ["per-job", 1, 140, "violated"],
+])("with the keys %s on a machine that is %d busy, waits of %i ms are %s", (keys, busyShare, waitMs, state) => {
+  const arm = {
+    ...noRounds,
+    grant: calls(40, waitMs),
+    reference: { besideAcquire: calls(100, 20) },
+    machine: { busyShare, workerCpuMs: 0 },
+  };
+  const stored = lockResult();
+  const result = { ...stored, config: { ...stored.config, keys } };
+  expect(judgeAssertion(parseAssertion("grant.p99<50ms"), "lock", { arm, lock: arm, result }).state).toBe(state);
+});
