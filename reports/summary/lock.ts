@@ -47,12 +47,13 @@ export function lockRunHeadline(result: LockResult): string {
         : `Not tested: ${untested}.`;
   }
   if (result.sweep) return sweepHeadline(result.sweep, (point) => lockOrBaselineTitle(point).name);
+  const measured = result.assertions?.length ? "is within your limits" : "was measured";
   if (result.plan.hotKeys && locks.length > 0) {
     const who = locks.length > 3 ? plural(locks.length, "lock") : names;
-    return `The performance of ${who} under contention was measured.`;
+    return `The performance of ${who} under contention ${measured}.`;
   }
   if (control === undefined || result.power === null || control.jobs.offered === 0) {
-    return `The performance of ${names || "the lock"} was measured.`;
+    return `The performance of ${names || "the lock"} ${measured}.`;
   }
   // Count duplicates from the regular rounds only, because failure trials may duplicate jobs deliberately.
   const { offered, duplicated, maxExecutionsOfOneJob } = control.jobs;
