@@ -251,13 +251,15 @@ function judgeByEnds(one: MeasuredPair, ends: LogRange): Judged {
 
 /**
  * Virtual runs with equal seeds have no noise, so the typical round decides. Changed code draws other random numbers,
- * so a change counts only if no round contradicts it.
+ * so a change counts only if no round contradicts it, and if other draws of the jitter could not explain it.
  */
 function judgeWithoutNoise(one: MeasuredPair): Judged {
   const { estimate, lo, hi } = one.shift;
   const [lowest, highest] = Number.isFinite(lo) ? [lo, hi] : one.range;
   const { verdict } = judgeByEnds(one, [estimate, estimate]);
-  const hasChanged = verdict !== "inconclusive" && (lowest >= 0 || highest <= 0);
+  const [before, after] = [one.pair.base.chanceRange, one.pair.head.chanceRange];
+  const isChance = before && after && before[0] <= after[1] && after[0] <= before[1];
+  const hasChanged = verdict !== "inconclusive" && (lowest >= 0 || highest <= 0) && !isChance;
   return { verdict: hasChanged ? verdict : "unchanged", note: null };
 }
 

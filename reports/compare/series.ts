@@ -4,9 +4,15 @@ import { hasGrowingBacklog } from "../../harness/results/backlog.ts";
 import type { BenchResult } from "../../harness/results/bench-schema.ts";
 import type { ConvergeResult } from "../../harness/results/converge-schema.ts";
 import { convergeFigures } from "../../harness/results/figures/converge.ts";
-import { countNeededSamples, listAggregates, readAggregate } from "../../harness/results/figures/figure.ts";
+import {
+  countNeededSamples,
+  listAggregates,
+  PERCENTILES,
+  readAggregate,
+} from "../../harness/results/figures/figure.ts";
 import { allLockFigures, lockFigures } from "../../harness/results/figures/lock.ts";
 import { type LockFigure, loadOf, sourceOfRounds } from "../../harness/results/figures/lock-figure.ts";
+import { latencyAtMs } from "../../harness/results/figures/machine-delay.ts";
 import type {
   ArmResult,
   LockResult,
@@ -16,6 +22,7 @@ import type {
 } from "../../harness/results/lock-schema.ts";
 import type { RunResult } from "../../harness/results/result-schema.ts";
 import { findSaturationPoint } from "../../harness/results/sweep.ts";
+import { quantileConfidenceBounds } from "../../harness/statistics/quantiles.ts";
 import { MIN_SAMPLES_PER_PERCENTILE, medianOf } from "../../harness/statistics/significance.ts";
 import { sum } from "../../harness/statistics/sums.ts";
 import { lowerFigureName } from "../format.ts";
@@ -50,6 +57,8 @@ export interface MetricSeries {
   isCount?: boolean;
   /** The metric's value in the run's own report, if that value is not the median of the rounds. */
   overall?: number | undefined;
+  /** For a percentile of a call, which random jitter moves: its confidence interval over all rounds. */
+  chanceRange?: [lowestMs: number, highestMs: number] | undefined;
   /** The metric's value in each round, keyed by round number. */
   rounds: Map<number, number>;
 }
@@ -166,8 +175,18 @@ function seriesOf(column: FigureColumn, arm: Arm, canFail: boolean): MetricSerie
       gated: canFail && perRound >= needed && !hasTooFewSamples,
       hasTooFewSamples,
       requests: canFail ? { perRound, needed: arm.rounds.length > 1 ? needed : 2 * needed } : undefined,
+      chanceRange: findChanceRange(column, arm),
     },
   ];
+}
+
+/** Waits and responses have none, because the seed gives both runs the same jobs. */
+function findChanceRange({ figure, percentile }: FigureColumn, arm: Arm): MetricSeries["chanceRange"] {
+  const call = [lockFigures.acquireInRounds, lockFigures.releaseInRounds].find((one) => one === figure);
+  const calls = call?.read(sourceOfRounds(arm, { role: "lock" }));
+  if (!calls?.count) return undefined;
+  const [lower, upper] = quantileConfidenceBounds(calls.count, PERCENTILES[percentile!].percentile / 100);
+  return [latencyAtMs(calls, 100 * lower), latencyAtMs(calls, 100 * upper)];
 }
 
 /**

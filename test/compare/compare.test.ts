@@ -3,6 +3,7 @@
 import { describe, expect, it } from "vitest";
 import type { ComparedMetric, CompareResult } from "../../harness/results/compare-schema.ts";
 import type { ConvergeResult } from "../../harness/results/converge-schema.ts";
+import { summariseLatencies } from "../../harness/statistics/histogram.ts";
 import { compareResults, explainWhyNotComparable } from "../../reports/compare/compare.ts";
 import {
   confirmComparison,
@@ -460,6 +461,23 @@ describe("comparing two stored runs", () => {
     expect(result).toMatchObject({ verdict: "regressed", status: "failed", simulated: true });
     expect(regressionNeedsConfirmation(result)).toBe(false);
     expect(compared(simulated(), simulated(), stored).verdict).toBe("unchanged");
+  });
+
+  it("other draws of the same jitter are no slowdown in virtual time", () => {
+    // The slowest tenth of the calls is spread widely, so two calls more in it move the p90 by a third.
+    const withSlowCalls = (slow: number) => {
+      const result = simulated();
+      const lock = result.arms.at(-1)!;
+      const callsNs = Array.from({ length: 100 }, (_, at) => (at < slow ? 1.15 ** (slow - at) : 1) * 1e6);
+      for (const round of lock.rounds) round.release = summariseLatencies(callsNs);
+      lock.release = summariseLatencies(lock.rounds.flatMap(() => callsNs));
+      return result;
+    };
+    const verdicts = [13, 25].map((slow) => {
+      const { metrics } = compared(withSlowCalls(11), withSlowCalls(slow), stored);
+      return metrics.find(({ metric }) => metric === "release.p90")?.verdict;
+    });
+    expect(verdicts).toEqual(["unchanged", "regressed"]);
   });
 
   it("two runs from before and after the default of --queue-on changed can be compared, but a slowdown between them does not fail", () => {
