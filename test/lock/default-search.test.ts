@@ -84,14 +84,23 @@ test("if a lock stops working during a benchmark, harness lock is UNKNOWN, and s
   vi.stubEnv("LOCK_CHANGE", "leak");
   onTestFinished(() => vi.unstubAllEnvs());
   const lock = ["--lock", fixture("changed-lock.mjs"), "--call", "withLock(name, ttlMs, work)"];
-  const { result, folder } = await runLock([...lock, "--faults", "none", "--no-control", "--rounds", "1"]);
+  const { result, folder } = await runLock([
+    ...lock,
+    "--faults",
+    "none",
+    "--no-control",
+    "--rounds",
+    "1",
+    "--skip-tests",
+    "leaks",
+  ]);
   expect(result).toMatchObject({ status: "unknown", statusReason: expect.stringContaining("the pool is exhausted") });
   expect((await startHarness(["check", folder], folderForTest())).exitCode).toBe(2);
 });
 
 test.each([
-  ["failsOpen", /Redis saw only \d+ writes/],
-  ["stopsReleasing", /\d+ keys remained in Redis/],
+  ["failsOpen", /Redis saw only [\d,]+ writes/],
+  ["stopsReleasing", /[\d,]+ keys remained in Redis/],
 ])("a lock whose bug (%s) appears only under benchmark load is UNKNOWN", async (name, reason) => {
   const lock = ["--lock", fixture("wears-out.mjs"), "--call", `${name}(redis, name, ttlMs, work)`];
   const { result } = await runLock([...lock, "--faults", "none", "--rounds", "1", "--rate", "120"]);
