@@ -8,6 +8,11 @@ export const LEAK_CLASSES = {
     why: NEVER_REMOVED,
     fix: "Remove the entry on every path out of the call, or give its key a TTL. Trim a log to a fixed length, because a TTL that each call renews never ends.",
   },
+  "hygiene: leaked scripts": {
+    title: "The lock leaks scripts in Redis",
+    why: "Redis caches each script whose text is new.",
+    fix: "Keep the script's text constant, and pass the key and the token in KEYS and ARGV.",
+  },
   "hygiene: leaked timers": {
     title: "The lock leaks timers",
     why: NEVER_REMOVED,

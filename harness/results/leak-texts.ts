@@ -84,7 +84,7 @@ export function describeLeak(leak: Leak, callsPerMinute: number): string {
     describeGrowth(leak),
     limit &&
       `At ${formatCount(callsPerMinute)} such ${unitOf(leak)}s a minute, ${limit.clause} in ${formatMinutes(limit.count / leak.perCall / callsPerMinute)}.`,
-    isEvalScriptLeak(leak) && "Redis evicts such scripts only since 7.4. Pass values in KEYS and ARGV instead.",
+    isEvalScriptLeak(leak) && "Redis evicts such scripts only since 7.4.",
   ]
     .filter(Boolean)
     .join(" ");

@@ -60,12 +60,14 @@ function makeFinding(tag: keyof typeof LONG_USE_CLASSES, arm: string, property: 
 }
 
 function listLeakFindings({ arm, found, callsPerMinute }: LeakTest): LongUseFinding[] {
-  return [...Map.groupBy(found, ({ resource }) => resource)].map(([resource, leaks]) => {
-    const message = leaks.map((leak) => describeLeak(leak, callsPerMinute)).join(" ");
-    const sources = leaks.flatMap(({ source }) => source ?? []);
-    const finding = makeFinding(`hygiene: leaked ${resource}`, arm, NO_LEAK, message);
-    return sources.length > 0 ? { ...finding, sources } : finding;
-  });
+  return [...Map.groupBy(found, ({ resource, what }) => (what === "scripts" ? what : resource))].map(
+    ([resource, leaks]) => {
+      const message = leaks.map((leak) => describeLeak(leak, callsPerMinute)).join(" ");
+      const sources = leaks.flatMap(({ source }) => source ?? []);
+      const finding = makeFinding(`hygiene: leaked ${resource}`, arm, NO_LEAK, message);
+      return sources.length > 0 ? { ...finding, sources } : finding;
+    },
+  );
 }
 
 const listExhaustion = ({ arm, exhaustion }: LeakTest): LongUseFinding[] =>

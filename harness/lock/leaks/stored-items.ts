@@ -16,6 +16,7 @@ interface StoredKey {
   key: string;
   entry: StoredEntry;
   command: string;
+  changedAtMs: number;
   /** The address of the worker that sent the command. */
   sender: string;
   /** Whether each counter of this key has only ever risen: by field for a hash, and under "" for the whole key. */
@@ -93,13 +94,12 @@ export class StoredItems {
 
   /** The counters and the keys with a TTL that exist now, if the calls so far left more than a few. */
   listKept(callCount: number): KeptKeys[] {
-    const nowMs = this.calls.servers[0]!.process.wallMs();
     const kept = this.listLiveKeys().filter((one) => this.isCounter(one) || one.entry.expiresAtMs !== NEVER);
     return [...Map.groupBy(kept, ({ key }) => toKeyPattern(key))]
       .filter(([, keys]) => keys.length >= callCount / 10)
       .map(([pattern, keys]) => {
-        const { expiresAtMs } = keys.at(-1)!.entry;
-        const ttlMs = expiresAtMs === NEVER ? undefined : expiresAtMs - nowMs;
+        const { entry, changedAtMs } = keys.at(-1)!;
+        const ttlMs = entry.expiresAtMs === NEVER ? undefined : entry.expiresAtMs - changedAtMs;
         return { pattern, perCall: keys.length / callCount, bytes: meanBytes(keys), ttlMs };
       });
   }
@@ -123,20 +123,20 @@ export class StoredItems {
   private noteChange({ db, key, entry }: KeyChange): void {
     const id = `${db} ${key}`;
     if (!entry) return void this.keys.delete(id);
-    const before = this.keys.get(id);
+    const [before, changedAtMs] = [this.keys.get(id), this.calls.servers[0]!.process.wallMs()];
     const { words = [], sender = "" } = this.running ?? {};
     const command = String(words[0]).toUpperCase();
     // A new TTL is no write of a member, so the key keeps the command that filled it.
     if (before && (!this.running || SETS_TTL.test(command))) {
       const renewals = before.renewals + Number(this.running !== undefined);
-      return void this.keys.set(id, { ...before, entry, renewals });
+      return void this.keys.set(id, { ...before, entry, changedAtMs, renewals });
     }
     const { rising = new Map<string, boolean>(), renewals = 0 } = before ?? {};
     const field = command.startsWith("H") ? (words[2] ?? "") : "";
     const goesUp = command.includes("INCR") && !(Number(words.at(-1)) < 0);
     if (COUNTS.test(command)) rising.set(field, goesUp && rising.get(field) !== false);
     else if (command === "HDEL") for (const removed of words.slice(2)) rising.delete(removed);
-    this.keys.set(id, { db, key, entry, command, sender: sender.replace(/:\d+$/, ""), rising, renewals });
+    this.keys.set(id, { db, key, entry, command, changedAtMs, sender: sender.replace(/:\d+$/, ""), rising, renewals });
   }
 
   /** Whether a key holds nothing but counters that only rise, as for fencing tokens. They must outlive every lease. */
