@@ -36,7 +36,8 @@ const findExportedCaller = ({ file, offset }: AddCall) =>
 /** The value of `--start`, and the note with its file. @param owner the package in whose folder the command runs */
 export function suggestJobFile(worker: SourceFile, adds: readonly AddCall[], owner: Package) {
   const isNode = JAVASCRIPT.test(worker.name);
-  const add = adds.find((one) => isNode && findExportedCaller(one)) ?? adds[0];
+  const own = adds.filter(({ file }) => !/holdfast[._]job\./.test(file.name));
+  const add = own.find((one) => isNode && findExportedCaller(one)) ?? own[0];
   const path = relative(owner.folder, (add?.file ?? worker).path);
   const comments = [PURPOSE];
   if (add)
