@@ -165,3 +165,16 @@ test("workers that share a port get one piece of advice", async () => {
   const { exitCode, text } = await runWorkerTest(options, `node -e ${server}`);
   expect([exitCode, text.match(/NAME=\{http\}|THAT_PORT/g)], text).toEqual([64, ["NAME={http}", "THAT_PORT"]]);
 });
+
+test("an outbox whose relay adds a follow-up job with a jobId passes", async () => {
+  const options = [
+    "--start",
+    "node outbox-relay.mjs {id}",
+    "--postgres",
+    "outbox-relay.sql",
+    "--only-faults",
+    "redeliver",
+  ];
+  const { rows, text } = await runWorkerTest(options, "node outbox-relay.mjs");
+  expect(rows, text).toEqual(["passed: once", "passed: once"]);
+});

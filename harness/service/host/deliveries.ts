@@ -6,7 +6,7 @@ import { listKeyCopies } from "../../redis/key-copies.ts";
 import { measureSlowdown } from "../clock.ts";
 import type { ExtraWorkSources } from "../data/extra-work.ts";
 import type { Answer, DequeuedJob, Outcome } from "../data/outcome.ts";
-import { findFinalError, listBullQueues } from "../queues/bull-keys.ts";
+import { type BullQueue, findFinalError, listBullQueues } from "../queues/bull-keys.ts";
 import { isQueueCommand } from "../queues/job-commands.ts";
 import { JobCompletionDetector } from "../queues/job-completion.ts";
 import { isOpen, readKnownJobs } from "../queues/known-jobs.ts";
@@ -389,8 +389,10 @@ export class JobDeliveryController implements JobDelivery {
     traffic.lane = lane;
     const requeued = await job.putAgain(action.job!.row?.kept ?? []);
     const states = (await readKnownJobs(this.parts.data, new Map())).map(({ state }) => state);
-    // A job that was put back while it runs is listed only once, so two states mean two jobs.
-    const isFollowUpPaused = states.includes("ready") && states.includes("running");
+    // Only Bull and BullMQ still list a job as running after it was put back, and they list it only once. Any other
+    // running job is a follow-up job, such as one that an outbox's relay has added.
+    const bullQueue = await this.findBullQueue(action.job!);
+    const isFollowUpPaused = states.includes("running") && (states.includes("ready") || !bullQueue);
     // The paused command may be a follow-up job's, which any worker can have taken.
     const isSecondPaused = pause !== undefined && !processes.listWorkerNames("first").includes(pause.sender);
     const isTaken = await this.offerKnown(requeued, action.job!, isSecondPaused ? "first" : "second");
@@ -413,7 +415,9 @@ export class JobDeliveryController implements JobDelivery {
     this.expectedFinalCommands = 2;
     // A second worker that still waits for the lock has not skipped the job, and may outwait this run.
     const isKilled = mode === "redelivered-and-killed" && hasEnded;
-    const finalError = isKilled ? await this.findFinalError(action.job!, testbed.duringPause) : undefined;
+    // Bull and BullMQ fail a job for good with the same script that completes one, so only its arguments tell.
+    const sent = testbed.duringPause.map(({ words = [] }) => words);
+    const finalError = isKilled && bullQueue ? findFinalError(bullQueue, sent) : undefined;
     if (isKilled) {
       traffic.addTimelineEntry(pause!.sender, "life", "is killed and restarted");
       pause!.kill();
@@ -425,12 +429,9 @@ export class JobDeliveryController implements JobDelivery {
     return { redelivery: isFollowUpPaused ? "follow-up paused" : "ended", finalError };
   }
 
-  /** Bull and BullMQ fail a job for good with the same script that completes one, so only its arguments tell. */
-  private async findFinalError({ sources }: DequeuedJob, sent: readonly ProxiedCommand[]): Promise<string | undefined> {
+  private async findBullQueue({ sources }: DequeuedJob): Promise<BullQueue | undefined> {
     const queues = listBullQueues(await listKeyCopies(this.parts.data.redis));
-    const queue = queues.find(({ keyStart }) => sources.some((name) => name.startsWith(keyStart)));
-    const commands = sent.map(({ words = [] }) => words);
-    return queue && findFinalError(queue, commands);
+    return queues.find(({ keyStart }) => sources.some((name) => name.startsWith(keyStart)));
   }
 
   async awaitLockRetries(): Promise<void> {
