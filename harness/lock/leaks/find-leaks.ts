@@ -14,8 +14,11 @@ import { LARGEST_BOUND } from "./terms.ts";
 
 /** These calls create what a lock needs only once, such as a subscriber's connection. */
 const WARM_UP_CALLS = 20;
-/** The work, in simulated events, for the first count and for all counts of one kind of call. */
-const MAX_EVENTS = { first: 60_000, inAll: 1_600_000 };
+/**
+ * The work, in simulated events, for the first count and for all counts of one kind of call. It suffices for one leak
+ * in 100 waits to exceed the bound.
+ */
+const MAX_EVENTS = { first: 60_000, inAll: 3_000_000 };
 /** More calls are pointless once the run has failed, and the leak would fill this process. */
 const MAX_LEAKED = 4_000;
 /** A step that takes another path so often in a row does not apply to this lock. */
