@@ -26,10 +26,18 @@ test.each([
   ["renewed-log", { what: "members", kind: "success", command: "RPUSH log" }],
   ["history", { what: "members", kind: "same name", command: "RPUSH past:*" }],
   ["heap", { what: "heap", place: IN_THE_FIXTURE, perCall: expect.toSatisfy((bytes) => bytes > 700 && bytes < 1_400) }],
+  ["heap,kind=error", { what: "heap", kind: "error" }],
   ["names", { what: "heap", place: IN_THE_FIXTURE }],
   ["reactions", { what: "heap", place: IN_THE_FIXTURE }],
 ])("resource=%s is a leak", async (resource, leak) => {
   expect((await leaksOf(`resource=${resource}`)).found).toMatchObject([leak]);
+});
+
+test.each([
+  ["ioredis-lock", [{ what: "heap", kind: "error" }]],
+  ["redlock-5-using", []],
+])("the leaks of %s are those that docs/defects.md lists", async (name, found) => {
+  expect((await measureLock(name, { testsLeaks: true })).leaks.found).toMatchObject(found);
 });
 
 test("a call that reads all keys is named", async () => {
@@ -54,6 +62,7 @@ test.each([
   ["timeout", []],
   ["poller", []],
   ["own-emitter", []],
+  ["own-signal", []],
 ])("keeps=%s is no leak", async (keeps, kept) => {
   const { doubt, exhaustion, ...leaks } = await leaksOf(`keeps=${keeps}`);
   expect([leaks, doubt ?? exhaustion]).toMatchObject([{ found: [], gaps: [], kept }, undefined]);

@@ -35,13 +35,13 @@ export type LeakFindings = Omit<LeakTest, "arm" | "callsPerMinute">;
 
 export async function findLeaks(subject: CalledLock, behavior: WaitBehavior): Promise<LeakFindings> {
   const all: LeakFindings = { calls: 0, found: [], kept: [], gaps: [] };
-  const working: [CallKind, Step][] = [];
+  const working = new Map<CallKind, Step>();
   for (const [kind, step, firstCalls] of listSteps(behavior)) {
     const test = new RepeatedCalls(kind, step, all);
     try {
       await withDirectCalls(subject, isOnBusyKey(kind) ? 2 : 1, (calls) => test.run(calls, firstCalls));
       // A new connection costs as much as dozens of calls.
-      if (test.done > 0 && kind !== "reconnect") working.push([kind, step]);
+      if (test.done > 0 && kind !== "reconnect") working.set(kind, step);
     } catch (error) {
       if (!(error instanceof BrokenCallsError)) throw error;
       noteBrokenCalls(all, error, kind, test.done);
@@ -53,23 +53,30 @@ export async function findLeaks(subject: CalledLock, behavior: WaitBehavior): Pr
   }
   // Another leak fills the heap too, and is the better finding.
   if (all.found.length > 0 || all.doubt || all.exhaustion) return all;
-  let census: Census | undefined;
   try {
-    const found = await withDirectCalls(subject, working.some(([kind]) => isOnBusyKey(kind)) ? 2 : 1, (calls) => {
-      census = new Census(calls);
-      return findHeapLeak(
-        census,
-        working.map(([, step]) => step),
-      );
-    });
-    return { ...all, found, hasWatchedHeap: true };
+    return { ...all, found: await testHeap(subject, working), hasWatchedHeap: true };
   } catch (error) {
     if (!(error instanceof BrokenCallsError)) throw error;
     // Each kind of call has worked alone. The search judges what only their mixture breaks.
     return { ...all, gaps: [...all.gaps, `memory, because ${error.message}`] };
-  } finally {
-    census?.[Symbol.dispose]();
   }
+}
+
+/** Watches the heap under all kinds of call together. Errors are rare, so a leak on their path gets its own rate. */
+async function testHeap(subject: CalledLock, working: ReadonlyMap<CallKind, Step>): Promise<Leak[]> {
+  async function watch(steps: readonly Step[]): Promise<Leak[]> {
+    let census: Census | undefined;
+    return await withDirectCalls(subject, working.keys().some(isOnBusyKey) ? 2 : 1, (calls) => {
+      census = new Census(calls);
+      return findHeapLeak(census, steps);
+    }).finally(() => census?.[Symbol.dispose]());
+  }
+  const ofAll = await watch([...working.values()]);
+  const meetErrors = working.get("error");
+  if (ofAll.length === 0 || !meetErrors) return ofAll;
+  const withoutErrors = await watch([...working.values()].filter((step) => step !== meetErrors));
+  if (withoutErrors.length > 0) return withoutErrors;
+  return (await watch([meetErrors])).map((leak) => ({ ...leak, kind: "error" }));
 }
 
 /** Sorts out why the lock stopped working after this many calls of one kind. */

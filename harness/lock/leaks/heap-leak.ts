@@ -1,6 +1,6 @@
 // Finds a leak of plain memory, such as a map that gains an entry in each call. V8's sampling profiler reports which of
 // the objects that were allocated since its start are still alive, and which functions allocated them.
-import type { HeapProfiler } from "node:inspector";
+import type { HeapProfiler, Runtime } from "node:inspector";
 import { Session } from "node:inspector/promises";
 import { collectGarbage } from "../../core/garbage.ts";
 import { toFilePath } from "../../core/stack-trace.ts";
@@ -89,12 +89,20 @@ function findMainPlace(allocations: readonly Allocation[]): string | undefined {
   return [...byPlace].sort(([, a], [, b]) => sumBytes(b) - sumBytes(a))[0]?.[0];
 }
 
-/** Lists what the lock's code has allocated. The simulation shares the heap, and its objects are left out. */
+/** Lists what the lock's code has allocated. */
 function listAllocations(node: HeapProfiler.SamplingHeapProfileNode, outerPlace: string | undefined): Allocation[] {
-  const { url, lineNumber, columnNumber } = node.callFrame;
-  const isOfLock = /^(file:|\/)/.test(url) && !isHoldfastFile(url);
-  const isBetter = isOfLock && (outerPlace === undefined || findPackageOfFile(url) === undefined);
-  const place = isBetter ? mapToOriginalSourceLocation(toFilePath(url), lineNumber + 1, columnNumber + 1) : outerPlace;
+  const place = placeWithin(node.callFrame, outerPlace);
   const own = place === undefined ? [] : [{ place, bytes: node.selfSize }];
   return [...own, ...node.children.flatMap((child) => listAllocations(child, place))];
+}
+
+/** The simulation shares the heap. What its functions allocate is left out, even if the lock called them. */
+function placeWithin(
+  { url, lineNumber, columnNumber }: Runtime.CallFrame,
+  outer: string | undefined,
+): string | undefined {
+  if (!/^(file:|\/)/.test(url)) return outer;
+  if (isHoldfastFile(url)) return undefined;
+  if (outer !== undefined && findPackageOfFile(url) !== undefined) return outer;
+  return mapToOriginalSourceLocation(toFilePath(url), lineNumber + 1, columnNumber + 1);
 }
