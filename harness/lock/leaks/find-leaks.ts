@@ -62,7 +62,7 @@ export async function findLeaks(subject: CalledLock, behavior: WaitBehavior): Pr
   }
 }
 
-/** Watches the heap under all kinds of call together. Errors are rare, so a leak on their path gets its own rate. */
+/** Watches the heap under all kinds of call together. Errors come separately, because their leak has another rate. */
 async function testHeap(subject: CalledLock, working: ReadonlyMap<CallKind, Step>): Promise<Leak[]> {
   async function watch(steps: readonly Step[]): Promise<Leak[]> {
     let census: Census | undefined;
@@ -71,11 +71,9 @@ async function testHeap(subject: CalledLock, working: ReadonlyMap<CallKind, Step
       return findHeapLeak(census, steps);
     }).finally(() => census?.[Symbol.dispose]());
   }
-  const ofAll = await watch([...working.values()]);
   const meetErrors = working.get("error");
-  if (ofAll.length === 0 || !meetErrors) return ofAll;
-  const withoutErrors = await watch([...working.values()].filter((step) => step !== meetErrors));
-  if (withoutErrors.length > 0) return withoutErrors;
+  const found = await watch([...working.values()].filter((step) => step !== meetErrors));
+  if (found.length > 0 || !meetErrors) return found;
   return (await watch([meetErrors])).map((leak) => ({ ...leak, kind: "error" }));
 }
 

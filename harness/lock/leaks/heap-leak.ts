@@ -16,8 +16,8 @@ const WARM_UP_CALLS = 100;
 const READ_AFTER_CALLS = [1_000, 2_000, 4_000, 8_000, 16_000];
 /** An entry of a set takes more than this. A healthy lock keeps about 20 kB in all, mostly as compiled code. */
 const MIN_BYTES_PER_CALL = 16;
-/** A leak has grown by more than this factor during four times the calls. A map grows in steps, so it is not 4. */
-const MIN_FACTOR = 2;
+/** A leak grows by more than this factor whenever the calls double. An array grows in steps of 1.5. */
+const MIN_FACTOR = 1.3;
 /** From this size on, further calls might fill the process. */
 const MAX_BYTES = 300e6;
 const SAMPLE_EVERY_BYTES = 2_048;
@@ -49,10 +49,11 @@ async function watchAllocations(census: Census, steps: readonly Step[], session:
   for (const goal of READ_AFTER_CALLS) {
     calls += await repeatInTurn(census.calls, steps, goal - calls);
     await census.count(() => repeatInTurn(census.calls, steps, 0));
-    await freeGarbage(census.calls);
+    // Most locks end at the first reading, so only the later ones pay for more collections.
+    await freeGarbage(census.calls, levelsBytes.length === 0 ? 2 : 8);
     alive = listAllocations((await session.post("HeapProfiler.getSamplingProfile")).profile.head, undefined);
     const bytes = sumBytes(alive);
-    if (bytes < MIN_BYTES_PER_CALL * calls || bytes < MIN_FACTOR * (levelsBytes.at(-2) ?? 0)) return [];
+    if (bytes < MIN_BYTES_PER_CALL * calls || bytes < MIN_FACTOR * (levelsBytes.at(-1) ?? 0)) return [];
     levelsBytes.push(bytes);
     if (levelsBytes.length > 2 && bytes + process.memoryUsage().arrayBuffers > MAX_BYTES) break;
   }
@@ -74,9 +75,12 @@ async function repeatInTurn(calls: DirectCalls, steps: readonly Step[], count: n
   return done;
 }
 
-/** Weak references and finalizers let go of their objects only between two turns of the real event loop. */
-async function freeGarbage(calls: DirectCalls): Promise<void> {
-  for (let turn = 0; turn < 2; turn += 1) {
+/**
+ * Weak references and finalizers let go of their objects only between two turns of the real event loop. On Node 26,
+ * the signals of `AbortSignal.any` need four such turns.
+ */
+async function freeGarbage(calls: DirectCalls, turns: number): Promise<void> {
+  for (let turn = 0; turn < turns; turn += 1) {
     await calls.world.time.awaitRealWork(Promise.resolve());
     collectGarbage();
   }
