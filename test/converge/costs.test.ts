@@ -53,3 +53,8 @@ test("a search that is too short for the long run says so", async () => {
   expect(crdt.costs).toBeUndefined();
   expect(crdt.leftOut).toContain("the long run, which measures costs (use --schedules 100 or more)");
 });
+
+test("replicas that gossip pass, and get no figure for merges, whose time would be that of their views", async () => {
+  const { crdt } = await search("apps/gossip", {}, LONG_RUN);
+  expect([crdt.failed, crdt.costs.idleMessagesPerMinute > 0, crdt.costs.merge]).toEqual([{}, true, undefined]);
+});

@@ -51,6 +51,8 @@ class ApplicationReplicas implements MeasuredReplicas {
   readonly countIdleMessagesPerMinute?: () => Promise<number | undefined>;
   private readonly execution: ScheduleExecution;
   private readonly checkTime: () => void;
+  /** Only its views show when an application that syncs by its own timers has finished a round. */
+  private readonly needsViews: boolean;
   private readonly random = new Random().seed(0, 0);
   private readonly addingAction: string;
   private lastId = FIRST_ACTION_ID;
@@ -66,7 +68,10 @@ class ApplicationReplicas implements MeasuredReplicas {
     this.checkTime = checkTime;
     this.count = replicas.length;
     this.addingAction = findResizingActions(application).add ?? actions[0]!;
-    this.backlogKinds = CHANGE_KINDS.filter((kind) => actions.some((name) => this.kindOf(name) === kind));
+    this.needsViews = !application.definition.sync && !transfer && application.profile!.hasTimers;
+    // A view after each message would make any merge look quadratic, so such an application's merges are not timed.
+    const timedKinds = this.needsViews ? [] : CHANGE_KINDS;
+    this.backlogKinds = timedKinds.filter((kind) => actions.some((name) => this.kindOf(name) === kind));
     const transferred = transfer?.library ? "the changes that the receiver lacks" : "the results of state()";
     this.countedTraffic = transfer ? transferred : "messages, requests and responses, without headers";
     if (!transfer) this.countIdleMessagesPerMinute = () => this.watchIdleReplicas();
@@ -111,12 +116,9 @@ class ApplicationReplicas implements MeasuredReplicas {
   }
 
   async sync(isLarge = false): Promise<void> {
-    const { definition, transfer, profile } = this.execution.devices.application;
     const round = () => runSyncRound(this.execution, this.deadlineNs);
     this.checkTime();
-    // Only its views show when an application that syncs by its own timers has finished a round.
-    const needsViews = !definition.sync && !transfer && profile!.hasTimers;
-    await (isLarge && !needsViews ? this.withoutViews(round) : round());
+    await (isLarge && !this.needsViews ? this.withoutViews(round) : round());
   }
 
   async readViews(): Promise<unknown[]> {
