@@ -53,6 +53,7 @@ export async function findLeaks(subject: CalledLock, behavior: WaitBehavior): Pr
   }
   // Another leak fills the heap too, and is the better finding.
   if (all.found.length > 0 || all.doubt || all.exhaustion) return all;
+  if (!working.has("success")) return { ...all, gaps: [...all.gaps, "memory, because plain calls broke off"] };
   try {
     return { ...all, found: await testHeap(subject, working), hasWatchedHeap: true };
   } catch (error) {
