@@ -100,7 +100,7 @@ function listAllocations(node: HeapProfiler.SamplingHeapProfileNode, outerPlace:
   return [...own, ...node.children.flatMap((child) => listAllocations(child, place))];
 }
 
-/** The simulation shares the heap. What its functions allocate is left out, even if the lock called them. */
+/** The simulation shares the heap. Its own allocations do not count, even if the lock called its functions. */
 function placeWithin(
   { url, lineNumber, columnNumber }: Runtime.CallFrame,
   outer: string | undefined,
