@@ -28,7 +28,7 @@ export function applyRecordedJobs(
   if (!isSetByUser(origins.keys)) roles.push("key");
   if (!isSetByUser(origins.jobTime)) roles.push("duration");
   const recording = readRecording(resolve(folder, file), roles, what);
-  const { count, durationMs, sharedKeys, jobTime, isSpread } = recording;
+  const { count, durationMs, sharedKeys, jobTime, jobsWithoutDuration, isSpread } = recording;
   if (durationMs > LONGEST_RUN_MS)
     throw invalidOptionsError(`${what} spans more than a year. Check its earliest and latest times.`);
 
@@ -46,6 +46,9 @@ export function applyRecordedJobs(
     `${file} has ${formatCountWithNoun(count, "job")}${keys} in ${formatDurationMs(durationMs)}.`,
     isSpread && "Its times are whole seconds, so the jobs of each second are spread over it.",
     !jobTime && roles.includes("duration") && "It has no durations, so the default --job-time applies.",
+    jobTime &&
+      jobsWithoutDuration > 0 &&
+      `Durations are drawn from the other jobs for ${formatCountWithNoun(jobsWithoutDuration, "job")} without one.`,
   ];
   return {
     options: {

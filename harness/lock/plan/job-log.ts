@@ -2,14 +2,16 @@
 // Keys become numbers, so that no name from the log reaches a plan, a report or Redis.
 import { CsvError, parse } from "csv-parse/sync";
 import { parseDurationMs, UnitError } from "../../core/config/units.ts";
-import { tryParseJson } from "../../core/try-or.ts";
+import { parseJson } from "../../core/text-file.ts";
+import { tryOr } from "../../core/try-or.ts";
 
 /** The jobs in the order of the file, as one list for each column. A column that is not used is empty. */
 export interface JobLog {
   timesMs: number[];
   /** From 1, in the order in which the keys first appear. */
   keys: number[];
-  durationsMs: number[];
+  /** Undefined for a job without a duration, such as one that never finished. */
+  durationsMs: (number | undefined)[];
 }
 
 /** The names of each column, in lower case and without punctuation. A unit may follow, as in `duration_ms`. */
@@ -45,6 +47,8 @@ export function parseJobLog(text: string, roles: readonly ColumnRole[]): JobLog 
 /** False for an empty line, a comment and a Markdown fence. */
 const hasData = (line: string): boolean => !/^\s*(?:$|\/\/|#|```)/.test(line);
 
+const tryParseJson = (text: string): unknown => tryOr(() => parseJson(text), undefined);
+
 function readJsonLines(text: string, reader: RowReader): void {
   for (const [index, line] of text.split("\n").entries())
     if (hasData(line)) atPlace(`line ${index + 1}`, () => addJsonRow(tryParseJson(line), reader));
@@ -72,22 +76,38 @@ const toPlainName = (name: string): string => name.toLowerCase().replace(/[^a-z0
 
 const MAX_TITLE_LINES = 10;
 
-/** Finds the first line of the table. A title, or a heading that spans several columns, may come before the header. */
-function findTable(text: string): { line: number; delimiter: string } {
+/** Finds the lines before the table, such as a title, or a heading that spans several columns. */
+function findTable(text: string): { above: string[]; delimiter: string } {
   const lines = text.split("\n", MAX_TITLE_LINES + 1);
   for (const [index, line] of lines.entries()) {
     if (line.startsWith("#")) continue;
     const delimiter = findDelimiter(line);
     const cells = line.split(delimiter).map(toPlainName);
     if (looksLikeJob(cells)) break;
-    if (cells.some((cell) => COLUMN_NAMES.time.test(cell))) return { line: index + 1, delimiter };
+    if (cells.some((cell) => COLUMN_NAMES.time.test(cell))) return { above: lines.slice(0, index), delimiter };
   }
-  return { line: 1, delimiter: findDelimiter(/^(?!#).*\w.*/m.exec(text)?.[0] ?? "") };
+  const above = lines[0]!.startsWith("sep=") ? lines.slice(0, 1) : [];
+  return { above, delimiter: findDelimiter(/^(?!#|```).*\w.*/m.exec(text)?.[0] ?? "") };
 }
 
 /** A spreadsheet may end with a row of sums, which has no time. */
 const isTotal = (cells: readonly string[], { time }: Columns): boolean =>
   /^(?:grand )?(?:total|sum)\b/i.test(cells[0]!) && !/^\d/.test(cells[Number(time!.field)] ?? "");
+
+/** A row below the header may name the columns' units, as in `,,ms`. Returns false for any other row. */
+function takeUnits(cells: readonly string[], columns: Columns): boolean {
+  if (cells.some((cell) => /^\d/.test(cell))) return false;
+  let hasUnits = false;
+  for (const column of [columns.time, columns.duration]) {
+    const unit = column && /^(?:us|ms|s)$/.exec(toPlainName(cells[Number(column.field)]?.replace("µ", "u") ?? ""))?.[0];
+    if (!unit) continue;
+    column.unit ??= unit;
+    if (column.unit !== unit)
+      throw new UnitError(`the header says ${column.unit}, and this row says ${unit}. Remove one of the units.`);
+    hasUnits = true;
+  }
+  return hasUnits;
+}
 
 function readCsv(text: string, reader: RowReader): void {
   // Spreadsheets may name their separator in a first line.
@@ -97,18 +117,22 @@ function readCsv(text: string, reader: RowReader): void {
   reader.mayGroupWithPoints = delimiter === ";";
   let width = 0;
   function addRow(cells: string[]): void {
+    if (cells[0]!.startsWith("```")) return;
     const isFirst = reader.columns === undefined;
     const isHeader = isFirst && !looksLikeJob(cells);
     reader.columns ??= isHeader ? findColumns(cells, reader.roles) : assumeColumns(cells, reader.roles);
     if (isFirst) width = cells.length;
     if (cells.slice(width).some((cell) => cell !== ""))
       throw new UnitError(`it has more than the ${width} columns of the first row. Quote values with "${delimiter}".`);
-    if (!isHeader && !isTotal(cells, reader.columns)) reader.add(cells as unknown as Row);
+    if (isHeader || isTotal(cells, reader.columns)) return;
+    if (reader.log.timesMs.length === 0 && takeUnits(cells, reader.columns)) return;
+    reader.add(cells as unknown as Row);
   }
+  // Empty lines take the place of those above the table, so that messages have the file's line numbers.
+  const rows = "\n".repeat(table.above.length) + text.slice(table.above.map((line) => `${line}\n`).join("").length);
   try {
-    parse(text, {
+    parse(rows, {
       delimiter,
-      from_line: Math.max(named ? 2 : 1, table.line),
       comment: "#",
       comment_no_infix: true,
       trim: true,
@@ -166,6 +190,7 @@ function assumeColumns(cells: readonly string[], roles: readonly ColumnRole[]): 
 
 const ISO_TIME = /^(\d{4}-\d\d-\d\d)[T ](\d\d:\d\d:\d\d)(?:[.,](\d+))?\s*(?:(Z|UTC)|([+-]\d\d):?(\d\d)?)?$/i;
 const PLAIN_NUMBER = /^\d+(?:[.,]\d+)?(?:e[+-]?\d+)?$/i;
+const NO_VALUE = /^(?:|-|n\/?a|nan|null|none)$/i;
 /** Any Unix time since 1973 has at least this many seconds, so its size tells its unit. */
 const FIRST_EPOCH_S = 1e8;
 
@@ -185,10 +210,12 @@ class RowReader {
   add(row: Row): void {
     const { time, key, duration } = this.columns!;
     const { log, keyNumbers } = this;
-    log.timesMs.push(this.readTimeMs(readCell(row, time!, "time"), time!.unit));
-    if (key) log.keys.push(keyNumbers.getOrInsert(readCell(row, key, "key"), keyNumbers.size + 1));
-    if (duration)
-      log.durationsMs.push(this.readDurationMs(readCell(row, duration, "duration"), duration.unit, "duration"));
+    log.timesMs.push(this.readTimeMs(requireCell(row, time!, "time"), time!.unit));
+    if (key) log.keys.push(keyNumbers.getOrInsert(requireCell(row, key, "key"), keyNumbers.size + 1));
+    if (!duration) return;
+    // NFKC turns full-width digits into plain ones, and the micro sign into a Greek letter.
+    const text = readCell(row, duration).normalize("NFKC").replace("μ", "u");
+    log.durationsMs.push(NO_VALUE.test(text) ? undefined : this.readDurationMs(text, duration.unit, "duration"));
   }
 
   private readTimeMs(text: string, unit: string | undefined): number {
@@ -224,9 +251,13 @@ class RowReader {
   }
 }
 
-function readCell(row: Row, { field }: Column, role: ColumnRole): string {
+function readCell(row: Row, { field }: Column): string {
   const value = row[field] ?? "";
-  const text = typeof value === "object" ? JSON.stringify(value) : String(value).trim();
+  return typeof value === "object" ? JSON.stringify(value) : String(value).trim();
+}
+
+function requireCell(row: Row, column: Column, role: ColumnRole): string {
+  const text = readCell(row, column);
   if (text === "") throw new UnitError(`the ${role} is missing. Add it, or remove the line.`);
   return text;
 }

@@ -44,13 +44,16 @@ export class Recording {
   /** The number of keys. Undefined if no two jobs share one. */
   readonly sharedKeys: number | undefined;
   readonly jobTime: JobTime | undefined;
+  /** These jobs get a duration that is drawn from `jobTime`. */
+  readonly jobsWithoutDuration: number;
   /** True if the log has only whole seconds. The jobs of each second are then spread over it. */
   readonly isSpread: boolean;
   private readonly log: JobLog;
 
   constructor({ timesMs, keys, durationsMs }: JobLog) {
     const order = Uint32Array.from(timesMs.keys()).sort((a, b) => timesMs[a]! - timesMs[b]! || a - b);
-    const inOrder = (column: number[]): number[] => (column.length === 0 ? [] : Array.from(order, (at) => column[at]!));
+    const inOrder = <Value>(column: Value[]): Value[] =>
+      column.length === 0 ? [] : Array.from(order, (at) => column[at]!);
     const offsetsMs = inOrder(timesMs).map((ms) => ms - timesMs[order[0]!]!);
     const keyCount = keys.reduce((most, key) => Math.max(most, key), 0);
     this.count = timesMs.length;
@@ -62,7 +65,9 @@ export class Recording {
       durationsMs: inOrder(durationsMs),
     };
     this.durationMs = 1_000 * (Math.floor(offsetsMs.at(-1)! / 1_000) + 1);
-    this.jobTime = durationsMs.length === 0 ? undefined : { kind: "recorded", valuesMs: sampleEvenly(durationsMs) };
+    const knownMs = durationsMs.filter((ms) => ms !== undefined);
+    this.jobTime = knownMs.length === 0 ? undefined : { kind: "recorded", valuesMs: sampleEvenly(knownMs) };
+    this.jobsWithoutDuration = this.count - knownMs.length;
   }
 
   /**
@@ -136,5 +141,5 @@ const spreadOverSeconds = (timesMs: readonly number[]): number[] =>
 function sampleEvenly(values: readonly number[]): number[] {
   const sorted = Float64Array.from(values).sort();
   const length = Math.min(STORED_JOB_TIMES, sorted.length);
-  return Array.from({ length }, (_, at) => sorted[Math.round((at * (sorted.length - 1)) / (length - 1))]!);
+  return Array.from({ length }, (_, at) => sorted[Math.round((at * (sorted.length - 1)) / Math.max(1, length - 1))]!);
 }

@@ -25,6 +25,10 @@ test.each([
   "key,time,duration_ms\ntotal,1799481600,40\ntotal,1799481601.25,1.5\nTotal,,41.5",
   '[\n{"ts":1799481600,"key":7,"durationMs":40},\n{"ts":1799481601.25,"key":7,"durationMs":1.5}]',
   '```json\n{"ts":1799481600,"key":7,"durationMs":40}\n{"ts":1799481601.25,"key":7,"durationMs":1.5}\n```',
+  "# Exported: 2027-01-09\n# Source: jobs\ntime,key,duration_ms\n1799481600,a,40\n1799481601.25,a,1.5",
+  "```csv\ntime,key,duration_ms\n1799481600,a,４０\n1799481601.25,a,1.5\n```",
+  "offset,key,duration\n[s],,ms\n0,a,40\n1.25,a,1.5",
+  '{"ts":1799481600,"key":7,"durationMs":"40000µs"}\n{"ts":1799481601.25,"key":7,"durationMs":1.5,}',
   "1799481600,start,40ms\n1799481601.25,start,1.5ms",
   "offset_ms,key,duration_us\n500,a,40000\n1750,a,1.5E+03",
   '{"ts":1799481600000,"key":7,"durationMs":40}\n\n{"ts":1799481601250,"key":7,"durationMs":1.5}\n',
@@ -49,6 +53,8 @@ test.each([
   ['{"time":1799481600,"key":"a"}\n{"time":1799481601}', "line 2: the key is missing"],
   ['{"time":1799481600}\n{"time":', "line 2: each job must be one JSON object"],
   ["Jobs\ntime,key\n1799481600,a\nlater,b", "line 4: the time is not valid"],
+  ["time,duration_s\n,ms\n1799481600,40", "line 2: the header says s, and this row says ms"],
+  ["time,duration_ms\n1799481600,about 40", '"about 40" is not a valid duration'],
   ["time,key\n", "at least two jobs"],
 ])("an unclear log is refused: %j", (text, message) => {
   expect(() => read(text)).toThrow(message);
@@ -57,6 +63,19 @@ test.each([
 test("jobs that were logged in whole seconds are spread over them", () => {
   const jobs = cut(read("1799481600\n1799481600\n1799481601"), 1)[0].listJobs();
   expect(jobs.map(({ atUs }) => atUs)).toEqual([0, 500_000, 1_000_000]);
+});
+
+test.each([
+  "time,duration_ms\n0s,\n1s,40\n2s,n/a",
+  '{"time":"0s","duration_ms":null}\n{"time":"1s","duration_ms":40}\n{"time":"2s","duration_ms":NaN}',
+])("a job without a duration gets that of another job: %j", async (text) => {
+  const { plan: planned } = await plan(text);
+  expect(planned.rounds[0].arrivals.map(({ durationUs }) => durationUs)).toEqual([40_000, 40_000, 40_000]);
+  expect(read(text).jobsWithoutDuration).toBe(2);
+});
+
+test("a log whose durations are all empty has no job times", () => {
+  expect(read("time,duration_ms\n0s,\n1s,").jobTime).toBeUndefined();
 });
 
 test("a recording is not cut while jobs wait for a key", () => {
