@@ -14,7 +14,7 @@ export const POSTGRES_RESTART: Omit<ProcessFaultDefinition, "inject"> = {
   name: "postgres-restart",
   group: "postgres",
   summary:
-    "PostgreSQL closes its connections, aborts their transactions, and refuses new connections until it has restarted",
+    "With --postgres: PostgreSQL closes its connections, aborts their transactions, and refuses new connections until it has restarted",
   parameters: {},
   targets: ["node"],
   lasts: true,

@@ -26,12 +26,15 @@ const listings: Readonly<Record<string, Listing>> = {
   faults: {
     summary: "Faults for --faults, with their parameters",
     // JSON omits a fault's functions. These two fields may be functions or text, and are omitted in both cases.
-    load: async () =>
-      (await import("../../faults/registry.ts")).faultRegistry.map((fault) => ({
+    async load() {
+      const { faultRegistry } = await import("../../faults/registry.ts");
+      const { POSTGRES_RESTART } = await import("../../postgres/faults.ts");
+      return [...faultRegistry, POSTGRES_RESTART].map((fault) => ({
         ...fault,
         inVirtualTime: undefined,
         inServedModel: undefined,
-      })),
+      }));
+    },
     text: (faults, width) => faultTexts(faults as readonly FaultDescription[], width),
   },
   profiles: {
