@@ -1,11 +1,21 @@
-/** A duration as text: `1.4 s`, `12.3 ms`, `250 µs`. */
-export function formatNanoseconds(ns: number): string {
-  const ms = Math.abs(ns) / 1e6;
-  if (ms >= 7_200_000) return `${trimmed(ms / 3_600_000)} h`;
-  if (ms >= 120_000) return `${trimmed(ms / 60_000)} min`;
-  if (ms >= 1000) return `${trimmed(ms / 1000)} s`;
-  return ms >= 1 ? `${trimmed(ms)} ms` : `${Math.round(ms * 1000)} µs`;
+const DAY_MS = 86_400_000;
+const TIME_UNITS = [
+  { name: "years", unitMs: 365 * DAY_MS, fromMs: 730 * DAY_MS },
+  { name: "days", unitMs: DAY_MS, fromMs: 2 * DAY_MS },
+  { name: "h", unitMs: 3_600_000, fromMs: 7_200_000 },
+  { name: "min", unitMs: 60_000, fromMs: 120_000 },
+  { name: "s", unitMs: 1_000, fromMs: 1_000 },
+  { name: "ms", unitMs: 1, fromMs: 1 },
+];
+
+/** A duration in a sentence, with three significant digits: `3 days`, `1.4 s`, `12.3 ms`, `250 µs`. */
+export function formatMilliseconds(durationMs: number): string {
+  const ms = Math.abs(durationMs);
+  const unit = TIME_UNITS.find(({ fromMs }) => ms >= fromMs);
+  return unit ? `${trimmed(ms / unit.unitMs)} ${unit.name}` : `${Math.round(ms * 1_000)} µs`;
 }
+
+export const formatNanoseconds = (ns: number): string => formatMilliseconds(ns / 1e6);
 
 // Each is created at its first use, because that loads locale data, which most processes never need.
 let wholeNumbers: Intl.NumberFormat | undefined;

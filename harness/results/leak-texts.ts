@@ -1,5 +1,5 @@
 // Words a leak: where it comes from, its rate, and when it reaches a limit.
-import { formatNanoseconds } from "../core/words.ts";
+import { formatMilliseconds } from "../core/words.ts";
 import type { CallKind, KeptKeys, Leak, LeakTest } from "./leak-schema.ts";
 
 const GIGABYTE = 1e9;
@@ -41,12 +41,6 @@ const formatBytes = (bytes: number): string => {
   return `${formatCount(bytes / size)} ${unit}`;
 };
 
-function formatMinutes(minutes: number): string {
-  const days = minutes / 1_440;
-  if (days >= 730) return `${formatCount(days / 365)} years`;
-  return days >= 2 ? `${formatCount(days)} days` : formatNanoseconds(minutes * 60e9);
-}
-
 /** The limit that a leak runs into, as the number of leaked things and a clause with `they`. */
 function findLimit({ what, bytes }: Leak): { count: number; clause: string } | undefined {
   if (what === "connections") return { count: MAX_CLIENTS, clause: "they reach Redis's default of 10,000 clients" };
@@ -83,7 +77,7 @@ export function describeLeak(leak: Leak, callsPerMinute: number): string {
   return [
     describeGrowth(leak),
     limit &&
-      `At ${formatCount(callsPerMinute)} such ${unitOf(leak)}s a minute, ${limit.clause} in ${formatMinutes(limit.count / leak.perCall / callsPerMinute)}.`,
+      `At ${formatCount(callsPerMinute)} such ${unitOf(leak)}s a minute, ${limit.clause} in ${formatMilliseconds((60_000 * limit.count) / leak.perCall / callsPerMinute)}.`,
     isEvalScriptLeak(leak) && "Redis evicts such scripts only since 7.4.",
   ]
     .filter(Boolean)
@@ -99,5 +93,5 @@ export function describeKeptKeys({ pattern, perCall, bytes, ttlMs }: KeptKeys, c
   const load = `At ${formatCount(callsPerMinute)} new lock names a minute`;
   return ttlMs === undefined
     ? `${load}, the counters ${pattern} add about ${formatBytes(bytesPerMinute * 1_440)} a day to Redis.`
-    : `${load}, the keys ${pattern} take about ${formatBytes((bytesPerMinute * ttlMs) / 60_000)} in Redis. Their TTL is ${formatMinutes(ttlMs / 60_000)}.`;
+    : `${load}, the keys ${pattern} take about ${formatBytes((bytesPerMinute * ttlMs) / 60_000)} in Redis. Their TTL is ${formatMilliseconds(ttlMs)}.`;
 }

@@ -1,7 +1,7 @@
 // Guesses whether an overloaded test machine, and not the program, caused an expired lease, a slow response or a failed
 // recovery.
 
-import { formatNanoseconds } from "../../core/words.ts";
+import { formatMilliseconds, formatNanoseconds } from "../../core/words.ts";
 import { keyPattern } from "../../redis/commands.ts";
 import {
   type AnswerEvent,
@@ -100,7 +100,7 @@ export function blameCrashOnCpuLoad(
   const fromNs = atNs - PRE_CRASH_WINDOW_MS * 1e6;
   const waitedMs = sum(listMarks(events, "waited"), (wait) => measureOverlapMs(wait, fromNs, atNs));
   if (waitedMs <= PRE_CRASH_WINDOW_MS * MAX_CPU_WAIT_SHARE) return undefined;
-  const evidence = `Before worker ${worker} crashed, one of the run's processes was starved of CPU for ${formatNanoseconds(waitedMs * 1e6)}. That may have caused the worker's timeout.`;
+  const evidence = `Before worker ${worker} crashed, one of the run's processes was starved of CPU for ${formatMilliseconds(waitedMs)}. That may have caused the worker's timeout.`;
   return { name: MACHINE_STALLS_ASSUMPTION, isAssumed: true, evidence };
 }
 
@@ -155,7 +155,7 @@ export function createStallDelayEstimator(
 export const blameDelayOnCpuLoad = (delayMs: number): Guess => ({
   name: MACHINE_STALLS_ASSUMPTION,
   isAssumed: true,
-  evidence: `Load on this machine delayed the run by ${formatNanoseconds(delayMs * 1e6)}, which may explain a late response.`,
+  evidence: `Load on this machine delayed the run by ${formatMilliseconds(delayMs)}, which may explain a late response.`,
 });
 
 /** Maps each response to the time since which its worker continuously had pending requests. */

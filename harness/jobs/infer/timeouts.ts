@@ -1,6 +1,6 @@
 // Heuristic extensions of the deadline by which a program must recover from a fault. None applies if the user sets
 // `--recover-within`.
-import { formatNanoseconds } from "../../core/words.ts";
+import { formatMilliseconds } from "../../core/words.ts";
 import type { Allowance } from "../../service/record/events.ts";
 
 /** A fully loaded machine adds this much to the recovery deadline. */
@@ -17,13 +17,13 @@ export function extraTimeForCpuLoad(slowdown: number): Allowance | undefined {
   return {
     name: "busy-machine",
     ms,
-    evidence: `This machine was overloaded, so the deadline was extended by ${formatNanoseconds(ms * 1e6)}.`,
+    evidence: `This machine was overloaded, so the deadline was extended by ${formatMilliseconds(ms)}.`,
   };
 }
 
 export function extraTimeForQueueTimeout(ms = 0): Allowance | undefined {
   if (ms === 0) return undefined;
-  const evidence = `In virtual time, Holdfast does not detect the program's timeouts, so it allows a job to wait for up to ${formatNanoseconds(ms * 1e6)}.`;
+  const evidence = `In virtual time, Holdfast does not detect the program's timeouts, so it allows a job to wait for up to ${formatMilliseconds(ms)}.`;
   return { name: "unseen-timeout", ms, evidence };
 }
 
@@ -37,6 +37,6 @@ export function extraTimeForLockExpiry(ttlsMs: Iterable<number>, longestMs = MAX
   return {
     name: "lease",
     ms,
-    evidence: `A TTL of ${formatNanoseconds(ms * 1e6)} was added to the deadline, because a job may have to wait for a lock with that TTL to expire.`,
+    evidence: `A TTL of ${formatMilliseconds(ms)} was added to the deadline, because a job may have to wait for a lock with that TTL to expire.`,
   };
 }

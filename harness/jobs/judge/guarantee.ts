@@ -1,4 +1,4 @@
-import { formatCountWithNoun, formatNanoseconds } from "../../core/words.ts";
+import { formatCountWithNoun, formatMilliseconds } from "../../core/words.ts";
 import type { AppRecord, Effect, Failure, InvariantResult, JobRecord, Trial } from "./record.ts";
 
 export const LOGGED_LATE_MESSAGE =
@@ -107,7 +107,7 @@ const describeNoJobHit = (fault: string): string =>
 
 function describeJobsLeftInTables(units: readonly JobRecord[]): string {
   const { tables, longTimeoutMs } = units[0]!.inRow!;
-  const length = longTimeoutMs ? `of ${formatNanoseconds(longTimeoutMs * 1e6)}` : "whose length the run cannot read";
+  const length = longTimeoutMs ? `of ${formatMilliseconds(longTimeoutMs)}` : "whose length the run cannot read";
   return `${formatCountWithNoun(units.length, "job")} may still be waiting in ${tables.join(", ")}, where the program seems to have a timeout ${length}. Shorten that timeout for the test, and set --recover-within to the longest acceptable wait.`;
 }
 

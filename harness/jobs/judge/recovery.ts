@@ -1,4 +1,4 @@
-import { formatNanoseconds } from "../../core/words.ts";
+import { formatMilliseconds } from "../../core/words.ts";
 import { lacksEffect } from "./guarantee.ts";
 import type {
   AppRecord,
@@ -129,7 +129,7 @@ function judgeTrialRecovery(record: AppRecord, trial: Trial, healing: Recovery):
   if (cures.includes(undefined)) {
     if (healing.stillStored && !failed.includes(works)) return healing.stillStored;
     if (healing.longTimeoutMs && !hasOwnBound && !failed.includes(works))
-      return `Jobs were still waiting, and the program has a timeout of ${formatNanoseconds(healing.longTimeoutMs * 1e6)}. Shorten that timeout for the test, or set --recover-within to a longer time.`;
+      return `Jobs were still waiting, and the program has a timeout of ${formatMilliseconds(healing.longTimeoutMs)}. Shorten that timeout for the test, or set --recover-within to a longer time.`;
     return harm(later.some((one) => one.probe || !isDrained(one)) ? "stuck data" : "stuck");
   }
   if (cures.length > 0) return harm("stuck data", hasOwnBound ? undefined : "long timeout");

@@ -1,6 +1,6 @@
 // Orders the fault tests of a real run and estimates their duration, for the progress line and to warn about a long
 // run.
-import { formatNanoseconds } from "../../core/words.ts";
+import { formatMilliseconds } from "../../core/words.ts";
 import type { RoundSpec } from "./real-testbed.ts";
 import type { PlannedTrial } from "./steps.ts";
 
@@ -80,11 +80,11 @@ export function describeLongRun(steps: readonly RoundSpec[], pace: DurationEstim
   if (totalMs <= FAILED_RUN_TIME_LIMIT_MS) return undefined;
   const isBatchSlow = PRODUCER_RUNS_PER_FAULT_TEST * batchMs > 10 * WORKER_STARTUP_MS;
   const cause = isBatchSlow
-    ? `, because --start takes ${formatNanoseconds(batchMs * 1e6)}, and each trial runs it up to four times`
+    ? `, because --start takes ${formatMilliseconds(batchMs)}, and each trial runs it up to four times`
     : "";
   const smaller = isBatchSlow ? "make --start add fewer jobs, or one job with {id}, or " : "";
   return (
     `This run will take about ${Math.round(totalMs / 60_000)} minutes${cause}. To shorten it, ${smaller}select fewer faults with --only-faults. ` +
-    `If the run has found a violation, it starts no new trials after ${formatNanoseconds(FAILED_RUN_TIME_LIMIT_MS * 1e6)}.`
+    `If the run has found a violation, it starts no new trials after ${formatMilliseconds(FAILED_RUN_TIME_LIMIT_MS)}.`
   );
 }

@@ -1,6 +1,6 @@
 import { UsageError } from "../../core/errors.ts";
 import { sleepUnlessAborted } from "../../core/waiting.ts";
-import { formatNanoseconds } from "../../core/words.ts";
+import { formatMilliseconds } from "../../core/words.ts";
 import { measureSlowdown } from "../../service/clock.ts";
 import { connectTo } from "../../service/http.ts";
 import { findTimetable, listRoles, servesHttp } from "../../service/plan.ts";
@@ -50,7 +50,7 @@ export async function untilStarted(
   const waitMs = plan.http || profile ? startTimeoutMs(testbed) : soonMs;
   if (servesHttp(plan) && !(await until(signal, areListening, waitMs)) && plan.http) {
     throw new UsageError(
-      `${plan.roles && listeners.length === 0 ? "No role listened" : `${programName(testbed)} did not listen`} on the port given in PORT within ${formatNanoseconds(waitMs * 1e6)}. If it needs more time, raise --start-within. ` +
+      `${plan.roles && listeners.length === 0 ? "No role listened" : `${programName(testbed)} did not listen`} on the port given in PORT within ${formatMilliseconds(waitMs)}. If it needs more time, raise --start-within. ` +
         `If it reads another variable, add --env 'NAME={http}'.${quotedLines(workers.lastLines())}`,
       { code: "NEVER_CONNECTED" },
     );

@@ -2,7 +2,7 @@
 // run twice in a row.
 
 import { UsageError } from "../../core/errors.ts";
-import { formatNanoseconds } from "../../core/words.ts";
+import { formatMilliseconds } from "../../core/words.ts";
 import { capitalizeFirstWord } from "../../results/causes.ts";
 import { explainFixedProcesses } from "../../service/fixed-clock.ts";
 import { listRoles } from "../../service/plan.ts";
@@ -106,7 +106,7 @@ function missedCronRunError(
   { tick }: CronRunResult,
 ): UsageError {
   const lines = [
-    `The cron job was due at ${formatTime(ticker.timetable, tick.wallMs)}, but no effect was seen. The workers had started ${formatNanoseconds(tickProfile.leadMs * 1e6)} earlier, on a fake clock.`,
+    `The cron job was due at ${formatTime(ticker.timetable, tick.wallMs)}, but no effect was seen. The workers had started ${formatMilliseconds(tickProfile.leadMs)} earlier, on a fake clock.`,
     "Check --due, its time zone and your --effect option. For a slow start-up, raise --start-within. For a slow job, raise --recover-within.",
     "If the scheduler keeps its last run in a file, as Celery beat does, remove that file.",
     `The fake clock does not affect interval timers such as setInterval, Go programs, static binaries or containers. For these, ${SHORTEN_CRON_PERIOD_HINT}.`,

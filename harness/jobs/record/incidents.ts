@@ -1,7 +1,7 @@
 // Finds the single events that violate a property, such as a crash. Real and virtual runs share these rules.
 
 import type { Evidence } from "../../contracts/check.ts";
-import { formatNanoseconds } from "../../core/words.ts";
+import { formatMilliseconds } from "../../core/words.ts";
 import { capitalizeFirstWord } from "../../results/causes.ts";
 import type { AppPlan } from "../../service/plan.ts";
 import {
@@ -152,7 +152,7 @@ function checkResponseTimes({ answerWithinMs, assume }: AppPlan, rounds: Rounds)
       .filter(({ detail }) => detail.tookMs > answerWithinMs)
       .map((event) => {
         const { request, status, tookMs } = event.detail;
-        const text = `${request} ${status === 0 ? "had no answer" : "was answered"} after ${formatNanoseconds(tookMs * 1e6)}`;
+        const text = `${request} ${status === 0 ? "had no answer" : "was answered"} after ${formatMilliseconds(tookMs)}`;
         const isUnavoidable = wasInterrupted(event.worker, sentNs(event), event.atNs);
         const delayMs = measureDelayMs(event);
         const isInconclusive = !isUnavoidable && tookMs - delayMs <= answerWithinMs;
@@ -160,7 +160,7 @@ function checkResponseTimes({ answerWithinMs, assume }: AppPlan, rounds: Rounds)
       });
   });
   const incidentCheck: PropertyCheck = {
-    name: `answer within ${formatNanoseconds(answerWithinMs * 1e6)}`,
+    name: `answer within ${formatMilliseconds(answerWithinMs)}`,
     check: "answers",
     class: "late answer",
     found: late.filter(({ isInconclusive }) => !isInconclusive).map(({ found }) => found),

@@ -1,7 +1,8 @@
 // Finds the assumptions about the program that the verdict depends on, by recomputing the verdict with each one
 // negated.
+
 import { shellQuote } from "../../core/config/option.ts";
-import { formatNanoseconds } from "../../core/words.ts";
+import { formatMilliseconds } from "../../core/words.ts";
 import type { AppPlan } from "../../service/plan.ts";
 import { type AppEvent, listMarks } from "../../service/record/events.ts";
 import type { Assumption } from "../../verdict/property.ts";
@@ -52,7 +53,7 @@ function listLostRowAssumptions(record: AppRecord): Assumption[] {
   const { id, sharesWith = id } = record.trials[unit.trial]!;
   const boundMs = record.trials[sharesWith]?.healing?.boundMs;
   if (boundMs === undefined) return [];
-  const message = `A job in ${unit.inRow.tables.join(", ")} was not redelivered within ${formatNanoseconds(boundMs * 1e6)}. It was counted as lost, because no SQL statement showed a longer timeout.`;
+  const message = `A job in ${unit.inRow.tables.join(", ")} was not redelivered within ${formatMilliseconds(boundMs)}. It was counted as lost, because no SQL statement showed a longer timeout.`;
   return [{ name: "abandoned-row", message, override: "--recover-within" }];
 }
 
@@ -94,7 +95,7 @@ function findNeededDeadlineExtensions({ trials, ledger, eventsOf }: RecordWithAs
       : allowances) {
       if (neededMs <= allowedMs) break;
       allowedMs += ms;
-      const waited = `Work stalled for ${formatNanoseconds(neededMs * 1e6)} after a fault`;
+      const waited = `Work stalled for ${formatMilliseconds(neededMs)} after a fault`;
       const message = `${evidence} ${waited}, which would otherwise violate "recovery".`;
       if (!used.has(name)) used.set(name, { name, message, override: "--recover-within" });
     }

@@ -1,6 +1,6 @@
 // Explains a failed crash by the job's steps and data, and suggests how to make its writes safe.
 
-import { formatNanoseconds } from "../../core/words.ts";
+import { formatMilliseconds } from "../../core/words.ts";
 import type { CrashStep, ExtraCrashOutcome } from "../../results/app-schema.ts";
 import type { TimelineEntry } from "../../results/simulation-schema.ts";
 import { isFileTable } from "../../service/data/job-files.ts";
@@ -78,15 +78,13 @@ export function suggestFix(step: FailedStep, library?: string): string | undefin
   const recordIt = `the repeated write and a record that it was done in ${atomically}, and skip the write if that record exists.`;
   if (!step.expiredKey) return `Put ${recordIt}`;
   const { name, ttlMs } = step.expiredKey;
-  return `The key ${name} expired after ${formatNanoseconds(ttlMs * 1e6)}, before the job came back. If it marks the work as done, give it a TTL that outlasts every redelivery. Otherwise put ${recordIt}`;
+  return `The key ${name} expired after ${formatMilliseconds(ttlMs)}, before the job came back. If it marks the work as done, give it a TTL that outlasts every redelivery. Otherwise put ${recordIt}`;
 }
 
 function explainLoss(plan: AppPlan, { storedIn = [], waitedMs }: CrashStep): string[] {
   if (storedIn.length === 0) return ["Holdfast could not identify a key or table that still holds the job."];
   const waited =
-    waitedMs === undefined
-      ? ""
-      : `, although a new worker ran for ${formatNanoseconds(waitedMs * 1e6)} by its own clock`;
+    waitedMs === undefined ? "" : `, although a new worker ran for ${formatMilliseconds(waitedMs)} by its own clock`;
   const rarely = `less often${waitedMs === undefined ? " than every two minutes" : ""}`;
   return [
     `The job's data is still in ${storedIn.slice(0, 3).join(", ")}${waited}.`,

@@ -1,5 +1,5 @@
 import type { Evidence } from "../../contracts/check.ts";
-import { formatCountWithNoun, formatNanoseconds } from "../../core/words.ts";
+import { formatCountWithNoun, formatMilliseconds, formatNanoseconds } from "../../core/words.ts";
 import { capitalizeFirstWord } from "../../results/causes.ts";
 import { type AppEvent, isWork, listAnswers, listMarks, processOf } from "../../service/record/events.ts";
 import { lacksEffect } from "../judge/guarantee.ts";
@@ -104,7 +104,7 @@ function explainRecovery(harm: Failure, trial: RecordedTrial, record: RunRecord)
   const { events: round } = trial;
   const healing = trial.healing as Recovery;
   const { probe, waiting } = healing.attempts[0]!;
-  const bound = formatNanoseconds(healing.boundMs * 1e6);
+  const bound = formatMilliseconds(healing.boundMs);
   const endNs = round.marks("attempt")[0]?.atNs ?? probe?.endNs ?? 0;
   const faults = round.faults.flatMap(eventsOfFault).slice(-12);
   const stillHangs = round.faults.some(({ name, endNs }) => name === "redis-pause" && endNs > healing.healedNs + 1e9);
@@ -116,7 +116,7 @@ function explainRecovery(harm: Failure, trial: RecordedTrial, record: RunRecord)
     return { class: "slow recovery", message, evidence: faults };
   }
   if (kind === "slow") {
-    const message = `${after}. Work resumed ${formatNanoseconds(measureRecovery(healing, ledger)! * 1e6)} later, but the deadline is ${bound}.`;
+    const message = `${after}. Work resumed ${formatMilliseconds(measureRecovery(healing, ledger)!)} later, but the deadline is ${bound}.`;
     const resumed = round.events.filter((event) => isWork(event) && event.atNs >= probe!.offeredNs).slice(0, 1);
     return { class: "slow recovery", message, evidence: [...faults, ...resumed] };
   }
@@ -248,7 +248,7 @@ export function describeToleratedFailures(harms: readonly Failure[], record: Run
 export function describeLateJob(waitedNs: number, events: readonly AppEvent[]): string {
   const [later] = listMarks(events, "waited-longer");
   if (later)
-    return `A fault can delay a job. The delayed job was done within ${formatNanoseconds(later.detail.elapsedMs * 1e6)}${later.detail.obstacle ? "" : " on a fast-forwarded clock, by restarted workers"}. To set a deadline, use --recover-within.`;
+    return `A fault can delay a job. The delayed job was done within ${formatMilliseconds(later.detail.elapsedMs)}${later.detail.obstacle ? "" : " on a fast-forwarded clock, by restarted workers"}. To set a deadline, use --recover-within.`;
   const kept = listMarks(events, "hour-passed")[0]?.detail.kept.join(", ");
   return `A job waited in ${kept} for more than ${formatNanoseconds(waitedNs)}. It was redelivered after Holdfast aged the Redis data by an hour.`;
 }

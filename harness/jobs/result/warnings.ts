@@ -1,4 +1,4 @@
-import { formatNanoseconds } from "../../core/words.ts";
+import { formatMilliseconds } from "../../core/words.ts";
 import { requireHarmless } from "../../service/assumptions.ts";
 import type { AppPlan } from "../../service/plan.ts";
 import { listWorkerEvents } from "../../service/record/events.ts";
@@ -85,7 +85,7 @@ function warnOfStoppedPeriodicCommands(trials: readonly RecordedTrial[]): string
   const { kind } = habits[0]!;
   const names = habits.filter((one) => one.kind === kind).map(({ worker }) => trial.events.nameWorker(worker));
   return [
-    `For ${formatNanoseconds(silentMs * 1e6)} after ${trial.fault}, ${names.sort().join(", ")} did not send ${kind}, which was sent periodically before the fault. Look for a loop or a timer that ends at its first error.`,
+    `For ${formatMilliseconds(silentMs)} after ${trial.fault}, ${names.sort().join(", ")} did not send ${kind}, which was sent periodically before the fault. Look for a loop or a timer that ends at its first error.`,
   ];
 }
 

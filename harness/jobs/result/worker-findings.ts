@@ -1,6 +1,6 @@
 // Words the failures of a stepped job.
 
-import { formatNanoseconds } from "../../core/words.ts";
+import { formatMilliseconds } from "../../core/words.ts";
 import type { AppResult, CrashStep } from "../../results/app-schema.ts";
 import type { AppPlan, WorkerFault } from "../../service/plan.ts";
 import { nameProvider } from "../../service/providers/advice.ts";
@@ -133,7 +133,7 @@ export function explainWorkerFailure(
       : []),
     ...(outcome === "blocks the queue" ? [`The dead worker left ${step.storedIn?.join(", ")} behind.`] : []),
     ...(outcome === "late" && backAfterMs !== undefined
-      ? [`A new worker ran the job within ${formatNanoseconds(backAfterMs * 1e6)}.`]
+      ? [`A new worker ran the job within ${formatMilliseconds(backAfterMs)}.`]
       : []),
     ...(ofQueue ? [ofQueue] : library && !isOwnEffect ? [] : explainCrashInQueue(plan, step, steps)),
     ...doubtLogLine(plan, step, steps),

@@ -3,7 +3,7 @@
 
 import { CLAIMED_ONCE, IDEMPOTENT, SERIALIZABLE } from "../../contracts/app-scenario.ts";
 import { groupBy } from "../../core/collections.ts";
-import { formatCountWithNoun, formatNanoseconds } from "../../core/words.ts";
+import { formatCountWithNoun, formatMilliseconds } from "../../core/words.ts";
 import type { JobPairOutcome } from "../../races/search/job-pairs.ts";
 import type { ClaimRaceOutcome, DeliveryOutcomes } from "../../races/search/job-search.ts";
 import {
@@ -209,7 +209,7 @@ function makeFaultRow(seen: WorkerObservations, plan: AppPlan, fault: StagedFaul
 /** Says how long an outage the job survives. */
 function describeRetrySpan(plan: AppPlan): string | undefined {
   const spanMs = findRetrySpanMs(plan);
-  return spanMs ? `its retries span ${formatNanoseconds(Number(spanMs.toPrecision(2)) * 1e6)}` : undefined;
+  return spanMs ? `its retries span ${formatMilliseconds(Number(spanMs.toPrecision(2)))}` : undefined;
 }
 
 /**

@@ -2,7 +2,12 @@
 // evidence.
 
 import { ORDINARY_EVENTS } from "../../contracts/command-fault.ts";
-import { formatCountWithNoun, formatNanoseconds, replaceIdsWithWildcards } from "../../core/words.ts";
+import {
+  formatCountWithNoun,
+  formatMilliseconds,
+  formatNanoseconds,
+  replaceIdsWithWildcards,
+} from "../../core/words.ts";
 import type { Violation } from "../../search/properties.ts";
 import { describeAnswer } from "../../service/http.ts";
 import { hasSelfReportedEffects } from "../../service/plan.ts";
@@ -84,7 +89,7 @@ function describeByFailureKind(service: Service, record: AppRecord, harm: Failur
   if (harm.kind === "lost") return describeLoss(service, record, harm);
   if (harm.kind === "twice") return describeDuplicate(service, record, harm);
   if (harm.isLate)
-    return [`${describeLateness(harm)} The bound is ${formatNanoseconds(harm.trial.healing!.boundMs * 1e6)}.`];
+    return [`${describeLateness(harm)} The bound is ${formatMilliseconds(harm.trial.healing!.boundMs)}.`];
   return describeRecovery(service, record, harm);
 }
 
@@ -265,13 +270,13 @@ function describeRecovery(service: Service, { ledger }: AppRecord, harm: Failure
   if (kind === "slow" && missed) {
     const since = formatNanoseconds(missed.tick!.dueNs - healedNs);
     return [
-      `The run of ${missed.name} was missed, ${since} after the faults were healed. The bound is ${formatNanoseconds(boundMs * 1e6)}.`,
+      `The run of ${missed.name} was missed, ${since} after the faults were healed. The bound is ${formatMilliseconds(boundMs)}.`,
     ];
   }
   if (kind === "slow") {
     const resumed = formatNanoseconds(probe!.resumedNs! - healedNs);
     return [
-      `Work resumed only ${resumed} after the faults were healed. The bound is ${formatNanoseconds(boundMs * 1e6)}.`,
+      `Work resumed only ${resumed} after the faults were healed. The bound is ${formatMilliseconds(boundMs)}.`,
       ...quoteRejectedRequests(service, listRefusals(healedNs, probe!.offeredNs).slice(-2)),
     ];
   }

@@ -4,7 +4,7 @@
 // control run, from whose commands `search/held-steps.ts` chooses the steps.
 
 import type { OrdinaryEvent } from "../../contracts/command-fault.ts";
-import { formatNanoseconds } from "../../core/words.ts";
+import { formatMilliseconds } from "../../core/words.ts";
 import type { AlternativeWorkload } from "../../search/observed.ts";
 import { waitUntil } from "../../service/clock.ts";
 import { findTimetable, listRoles, listWorkers } from "../../service/plan.ts";
@@ -12,7 +12,7 @@ import type { Service } from "../../service/virtual/service.ts";
 import type { Actor } from "../../simulation/scene/actor.ts";
 import { isRepeated, lacksEffect } from "../judge/guarantee.ts";
 import type { JobRecord } from "../judge/record.ts";
-import { createsOwnJobs, msToNs, type TrialTestbed } from "../trial/trial-testbed.ts";
+import { createsOwnJobs, type TrialTestbed } from "../trial/trial-testbed.ts";
 import { listOrdinaryEvents } from "./causes.ts";
 import { NO_PROGRESS_TIMEOUT_MS, startWorkers, stopWorkers } from "./simulated-testbed.ts";
 
@@ -129,7 +129,7 @@ async function checkForMissedWakeUp(service: Service, { ledger }: TrialTestbed, 
   const label = woken.name === undefined ? "A job" : `Job ${woken.name}`;
   scene.violateUnlessKnown({
     property: "recovery",
-    message: `${label} waited in the queue for over ${formatNanoseconds(msToNs(waitedMs))}, and ran only when the next job arrived.\n${SINGLE_WORKER_NOTE}`,
+    message: `${label} waited in the queue for over ${formatMilliseconds(waitedMs)}, and ran only when the next job arrived.\n${SINGLE_WORKER_NOTE}`,
     atMs: clock.nowMs(),
     span: { fromMs: service.startedMs, untilMs: clock.nowMs() },
     causes: listOrdinaryEvents(service),

@@ -1,10 +1,10 @@
 // Skips hours of virtual time. Simulating a day of polling takes a minute, so programs that poll are paused during long
 // waits.
-import { formatNanoseconds } from "../../core/words.ts";
+import { formatMilliseconds } from "../../core/words.ts";
 import { waitUntil } from "../../service/clock.ts";
 import type { Service } from "../../service/virtual/service.ts";
 import { TEST } from "../../simulation/scene/traffic.ts";
-import { msToNs, nsToMs } from "../trial/trial-testbed.ts";
+import { nsToMs } from "../trial/trial-testbed.ts";
 
 /**
  * Workers are paused to skip idle time, but run for this long before and after each cron run. That outlasts the usual
@@ -65,7 +65,7 @@ export async function fastForwardUntil(
   const leftMs = () => Math.max(0, nsToMs(endNs - recorder.now()));
   if (!scene.stage.countEvents && !isOver && leftMs() > MAX_REAL_WAIT_MS)
     scene.giveUp(
-      `Real processes would wait ${formatNanoseconds(msToNs(leftMs()))} for the next cron tick. Schedule the job more often for the test.`,
+      `Real processes would wait ${formatMilliseconds(leftMs())} for the next cron tick. Schedule the job more often for the test.`,
     );
   if (leftMs() > 5 * NO_PAUSE_AROUND_CRON_RUN_MS) {
     await fastForwardUntilJobsDone(service, isOver ?? isIdle, leftMs() - NO_PAUSE_AROUND_CRON_RUN_MS);
@@ -112,7 +112,7 @@ async function pauseWorkers({ plan, clock, workers, place: { scene } }: Service,
   const { assumptions } = scene.remarks;
   if (!plan.assume?.[PAUSES_ARE_HARMLESS_ASSUMPTION.name] && !assumptions.includes(PAUSES_ARE_HARMLESS_ASSUMPTION))
     assumptions.push(PAUSES_ARE_HARMLESS_ASSUMPTION);
-  scene.note(TEST, "life", `pauses all processes, and lets ${formatNanoseconds(msToNs(ms))} pass`);
+  scene.note(TEST, "life", `pauses all processes, and lets ${formatMilliseconds(ms)} pass`);
   const resumes = workers.map((actor) => actor.pause());
   await clock.sleep(Math.max(0, endMs - clock.nowMs()));
   for (const resume of resumes) resume();

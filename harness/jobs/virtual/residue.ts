@@ -3,7 +3,7 @@
 
 import { maxBy } from "../../core/collections.ts";
 import { redactAndTruncate } from "../../core/secrets.ts";
-import { formatCountWithNoun, formatNanoseconds, replaceIdsWithWildcards } from "../../core/words.ts";
+import { formatCountWithNoun, formatMilliseconds, replaceIdsWithWildcards } from "../../core/words.ts";
 import { showStatement } from "../../postgres/statement-log.ts";
 import type { Connection, Inventory } from "../../service/virtual/inventory.ts";
 import { withLuaScriptTitles } from "../../traffic/timeline.ts";
@@ -105,6 +105,6 @@ export function describeInactivity(
     if (activeMs >= sinceMs) return [];
     const isOpen = connections.some((one) => one.process === process && one.server === server);
     const connection = isOpen ? ", though it has an open connection" : "";
-    return `${process} has not polled ${server} since ${formatNanoseconds(activeMs * 1e6)}${connection}. Its last command was ${withLuaScriptTitles(stripHashSuffix(last!.kind))}.`;
+    return `${process} has not polled ${server} since ${formatMilliseconds(activeMs)}${connection}. Its last command was ${withLuaScriptTitles(stripHashSuffix(last!.kind))}.`;
   });
 }

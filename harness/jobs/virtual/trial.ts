@@ -3,7 +3,7 @@
 
 import type { Sim } from "../../contracts/simulation.ts";
 import { UsageError } from "../../core/errors.ts";
-import { formatNanoseconds } from "../../core/words.ts";
+import { formatMilliseconds } from "../../core/words.ts";
 import { waitUntil } from "../../service/clock.ts";
 import { quotedAnswers } from "../../service/http.ts";
 import { type AppPlan, findTimetable } from "../../service/plan.ts";
@@ -57,7 +57,7 @@ export async function runVirtualTrial(sim: Sim, plan: AppPlan, place: AppPlace):
         service,
         "The program exited before it listened on PORT. Pass the command that starts its HTTP server.",
       );
-    const limit = formatNanoseconds(msToNs(plan.startWithinMs ?? START_WITHIN_MS));
+    const limit = formatMilliseconds(plan.startWithinMs ?? START_WITHIN_MS);
     throw usageError(service, `No process listened within ${limit}. Try --start-within.`);
   }
   place.scene.loads = [...listWorkloads(service), ...listSingleWorkerWorkload(service)];

@@ -1,7 +1,7 @@
 // Reads a latency for a limit. One measurement gives the precise figure: the benchmark, or the rounds if there is none.
 // Beside a benchmark, the rounds are too noisy to confirm a limit, but they can prove a miss.
 
-import { formatCountWithNoun, formatNanoseconds } from "../../core/words.ts";
+import { formatCountWithNoun, formatMilliseconds } from "../../core/words.ts";
 import { isWithinLimit } from "../../results/figures/assertion.ts";
 import { countNeededSamples, PERCENTILES } from "../../results/figures/figure.ts";
 import type { Reading } from "../../results/figures/judged-assertion.ts";
@@ -29,8 +29,6 @@ export const isQuiet = ({ stalls }: LatencyBenchmark): boolean =>
 
 const percentileOf = ({ aggregates: [{ percentile = "max" }] }: LockAssertion): number =>
   PERCENTILES[percentile].percentile;
-
-const formatMs = (ms: number): string => formatNanoseconds(ms * 1e6);
 
 interface Calls {
   shown: Latency;
@@ -87,7 +85,7 @@ export function readPreciseLatency(assertion: LockAssertion, figure: LockLatency
   if (failed > unfiltered.count * (1 - percentile / 100)) return { value, doubt: describeFailed(failed, unfiltered) };
   const withAllMs = latencyAtMs(unfiltered, percentile);
   if (isWithinLimit(assertion, withAllMs)) return { value };
-  const doubt = `With the calls that were set aside for the machine's stalls, it is ${formatMs(withAllMs)}. ${QUIETER}`;
+  const doubt = `With the calls that were set aside for the machine's stalls, it is ${formatMilliseconds(withAllMs)}. ${QUIETER}`;
   return { value, doubt };
 }
 
@@ -108,7 +106,7 @@ function doubtMiss(assertion: LockAssertion, { shown, control, sleepMs = 0 }: Ca
 }
 
 const describeSlowPings = (slowPingMs: number): string =>
-  `Plain PINGs took up to ${formatMs(slowPingMs)} at the same time, so the machine could be the cause. ${QUIETER}`;
+  `Plain PINGs took up to ${formatMilliseconds(slowPingMs)} at the same time, so the machine could be the cause. ${QUIETER}`;
 
 /** If the rounds exceed a limit by this factor after the delay of the PINGs, the limit does not pass. */
 const UNEXCUSED_FACTOR = 2;

@@ -1,6 +1,6 @@
 import type { QueueProducer } from "../../contracts/queue.ts";
 import { sleepUnlessAborted } from "../../core/waiting.ts";
-import { formatNanoseconds } from "../../core/words.ts";
+import { formatMilliseconds } from "../../core/words.ts";
 import type { PeakThroughput, PeakThroughputSamples } from "../../results/lock-schema.ts";
 import { ratioMargin95 } from "../../statistics/intervals.ts";
 import { mean } from "../../statistics/quantiles.ts";
@@ -129,7 +129,7 @@ export function assertJobsFitTimeSlices(spans: readonly JobTimeSpan[], schedule:
   if (jobMs === null) throw new Error("at saturation, jobs with the lock stopped finishing.");
   if (jobMs > MAX_SLICE_MS)
     throw new Error(
-      `at saturation, an empty job with the lock took ${formatNanoseconds(jobMs * 1e6)}, and the limit is ${formatNanoseconds(MAX_SLICE_MS * 1e6)}. Use a lower --concurrency, or --rate max.`,
+      `at saturation, an empty job with the lock took ${formatMilliseconds(jobMs)}, and the limit is ${formatMilliseconds(MAX_SLICE_MS)}. Use a lower --concurrency, or --rate max.`,
     );
 }
 

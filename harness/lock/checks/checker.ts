@@ -1,6 +1,5 @@
 import type { Diagnosis, Evidence, Finding, FindingClass, Limit } from "../../contracts/check.ts";
 import { commandText, type HistoryEvent } from "../../contracts/history.ts";
-import { formatNanoseconds } from "../../core/words.ts";
 import { keyChangeOf } from "../../history/key-changes.ts";
 import type { JobExecution, RecordedCall } from "../../history/round-index.ts";
 import { type CommandEvent, isDirectClientCommand } from "../../history/trace-events.ts";
@@ -90,8 +89,6 @@ export function formatCommand({ key, detail: { command, args, physicalKey, clien
   const named = args.map((arg) => (arg === physicalKey ? (key ?? arg) : arg));
   return `${commandText({ command, args: named, physicalKey: key ?? physicalKey })}${client === "lua" ? " in a script" : ""}`;
 }
-
-export const formatMilliseconds = (ms: number): string => formatNanoseconds(ms * 1e6);
 
 export const provenCause = (cause: string, fix?: string): Diagnosis => ({ cause, certainty: "proven", fix });
 

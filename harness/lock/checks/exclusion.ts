@@ -1,7 +1,7 @@
 import type { HistoryEvent } from "../../contracts/history.ts";
 import { hasRivalLoops, isPerformanceOnly } from "../../contracts/lock-plan.ts";
 import { memoizePerObject } from "../../core/collections.ts";
-import { formatCountWithNoun, formatNanoseconds, withArticle } from "../../core/words.ts";
+import { formatCountWithNoun, formatMilliseconds, formatNanoseconds, withArticle } from "../../core/words.ts";
 import {
   type DataLossOrClockFault,
   type FaultWindow,
@@ -158,7 +158,7 @@ export const mutualExclusionChecker: LockPropertyChecker = {
       const waitedMs = starvedMs(round, overlap);
       if (waitedMs === undefined) return [];
       const who = workerName(overlap.earlier.execution);
-      return `The machine was too busy: ${whoHeld(overlap)}, and ${who} had to wait up to ${formatNanoseconds(waitedMs * 1e6)} for a CPU when its lock was due for renewal.`;
+      return `The machine was too busy: ${whoHeld(overlap)}, and ${who} had to wait up to ${formatMilliseconds(waitedMs)} for a CPU when its lock was due for renewal.`;
     }),
   ],
 };

@@ -1,15 +1,8 @@
 import type { HistoryEvent, SampleDetail } from "../../contracts/history.ts";
 import { maxBy } from "../../core/collections.ts";
 import { lastErrorLine } from "../../core/errors.ts";
-import { formatNanoseconds } from "../../core/words.ts";
-import {
-  type Anomaly,
-  explainNoJobArrived,
-  formatMilliseconds,
-  type LockPropertyChecker,
-  provenCause,
-  workerName,
-} from "./checker.ts";
+import { formatMilliseconds, formatNanoseconds } from "../../core/words.ts";
+import { type Anomaly, explainNoJobArrived, type LockPropertyChecker, provenCause, workerName } from "./checker.ts";
 import { faultEventsIn } from "./evidence.ts";
 import type { LockRound } from "./round.ts";
 

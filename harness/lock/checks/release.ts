@@ -1,4 +1,4 @@
-import { formatCountWithNoun, formatNanoseconds } from "../../core/words.ts";
+import { formatCountWithNoun, formatMilliseconds, formatNanoseconds } from "../../core/words.ts";
 import { faultAffectsNode, faultWindows, makesServerUnreachable, totalOverlapNs } from "../../history/fault-windows.ts";
 import { type AppliedKeyChange, findLastKeyChange, type KeyLifetime } from "../../history/keys.ts";
 import { isDirectClientCommand, listNonKeyArguments } from "../../history/trace-events.ts";
@@ -8,7 +8,6 @@ import {
   countTracedAcquisitions,
   explainUntracedKeys,
   formatCommand,
-  formatMilliseconds,
   type LockPropertyChecker,
   provenCause,
   workerName,

@@ -1,4 +1,4 @@
-import { formatNanoseconds } from "../../core/words.ts";
+import { formatMilliseconds, formatNanoseconds } from "../../core/words.ts";
 import { faultWindows, overlapsInterval, workerPauseAt } from "../../history/fault-windows.ts";
 import { expiryNsOf, findLastLeaseChange, type KeyLifetime } from "../../history/keys.ts";
 import { eventLoopDelayMs } from "../../history/round-index.ts";
@@ -9,7 +9,6 @@ import {
   countTracedAcquisitions,
   explainUntracedKeys,
   formatCommand,
-  formatMilliseconds,
   type LockPropertyChecker,
   observation,
   provenCause,

@@ -1,4 +1,4 @@
-import { formatNanoseconds } from "../../core/words.ts";
+import { formatMilliseconds, formatNanoseconds } from "../../core/words.ts";
 import { faultWindows, findServerClockJump, overlapsInterval, workerPauses } from "../../history/fault-windows.ts";
 import { keyChangeOf } from "../../history/key-changes.ts";
 import {
@@ -17,7 +17,6 @@ import {
   countTracedAcquisitions,
   explainUntracedKeys,
   formatCommand,
-  formatMilliseconds,
   type LockPropertyChecker,
   observation,
   provenCause,

@@ -1,7 +1,7 @@
 // A long timer that a lock set, such as a 30 s timeout or a retry after a minute. It may outlast every fault and round.
 import { fileURLToPath } from "node:url";
 import { resolveDistFile } from "../../core/folders.ts";
-import { formatNanoseconds } from "../../core/words.ts";
+import { formatMilliseconds } from "../../core/words.ts";
 import { loadStartNs } from "../../history/fault-windows.ts";
 import type { VirtualWorld } from "../../simulation/servers/world.ts";
 import { sourceLocationOfCaller } from "../../traffic/places/caller.ts";
@@ -85,7 +85,7 @@ export class LongTimerTestPlanner {
 
   /** Describes the lock's long timers that no schedule waited for, so that the report can list them as not tested. */
   listUnfollowed(): string[] {
-    const lengths = new Set(this.unfollowedMs.toSorted((a, b) => a - b).map((ms) => formatNanoseconds(ms * 1e6)));
+    const lengths = new Set(this.unfollowedMs.toSorted((a, b) => a - b).map((ms) => formatMilliseconds(ms)));
     return lengths.size === 0 ? [] : [`what happens when the lock's long timers fire (${[...lengths].join(", ")})`];
   }
 }

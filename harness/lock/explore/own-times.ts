@@ -1,6 +1,7 @@
 // Tests a lock's built-in durations that outlast the normal schedules, such as a 30 s lease or a 5 s acquire timeout.
+
 import { LONGEST_OUTAGE_MS } from "../../contracts/scenario.ts";
-import { formatNanoseconds } from "../../core/words.ts";
+import { formatMilliseconds } from "../../core/words.ts";
 import { isUnsuccessfulAcquire } from "../../history/round-index.ts";
 import { isDirectClientCommand } from "../../history/trace-events.ts";
 import type { LockRound } from "../checks/round.ts";
@@ -207,10 +208,10 @@ export function* schedulesForLockTimings(times: LockTimings, holder: number, usu
 export function listUntestedWaits({ leaseMs, longestWaitMs, wait }: LockTimings): string[] {
   return [
     ...(leaseMs > longestWaitMs
-      ? [`what happens when a crashed holder's ${formatNanoseconds(leaseMs * 1e6)} lease expires`]
+      ? [`what happens when a crashed holder's ${formatMilliseconds(leaseMs)} lease expires`]
       : []),
     ...(wait?.hasGivenUp === false && wait.forMs > AT_ONCE_MS
-      ? [`waits of more than ${formatNanoseconds(wait.forMs * 1e6)}`]
+      ? [`waits of more than ${formatMilliseconds(wait.forMs)}`]
       : []),
   ];
 }

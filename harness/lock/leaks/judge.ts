@@ -1,6 +1,7 @@
 // Turns the stored leak tests and waiters' figures into findings and properties.
+
 import type { Finding } from "../../contracts/check.ts";
-import { formatNanoseconds } from "../../core/words.ts";
+import { formatMilliseconds } from "../../core/words.ts";
 import { isVersionAtLeast } from "../../redis/find-system.ts";
 import { findingTag, toSentence } from "../../results/causes.ts";
 import type { SourceExcerpt } from "../../results/common-schema.ts";
@@ -81,7 +82,7 @@ function listLostWakeUp({ arm, lostWakeUp }: WaiterFigures): LongUseFinding[] {
       ? "The key was released just after a waiter had asked for it"
       : "Several callers waited for one key";
   const end = hasGivenUp ? "and then gave up" : "until the TTL would have ended";
-  const message = `${when}. A waiter that had sent ${command} slept for ${formatNanoseconds(sleptMs * 1e6)} beside the free key, ${end}.`;
+  const message = `${when}. A waiter that had sent ${command} slept for ${formatMilliseconds(sleptMs)} beside the free key, ${end}.`;
   return [makeFinding("liveness: lost wake-up", arm, progressChecker.property, message)];
 }
 

@@ -1,6 +1,6 @@
 import type { Finding } from "../../contracts/check.ts";
 import type { LockPlan } from "../../contracts/lock-plan.ts";
-import { formatNanoseconds } from "../../core/words.ts";
+import { formatMilliseconds } from "../../core/words.ts";
 import type { LockUsageAdvice } from "../../results/lock-schema.ts";
 import { adviseTtlMs, formatAdvisedTtl, TTL_MARGIN } from "../../results/ttl.ts";
 import { mean, quantile, sorted } from "../../statistics/quantiles.ts";
@@ -70,7 +70,7 @@ function ttlNotes(unrenewedMs: number | undefined, { ttlMs, job }: LockPlan): No
     {
       topic: "ttl",
       text:
-        `The ${kind} jobs held the lock for up to ${formatNanoseconds(unrenewedMs * 1e6)} without a renewal, including pauses. This run's TTL of ${formatNanoseconds(ttlMs * 1e6)} is ${relation} that duration. ` +
+        `The ${kind} jobs held the lock for up to ${formatMilliseconds(unrenewedMs)} without a renewal, including pauses. This run's TTL of ${formatMilliseconds(ttlMs)} is ${relation} that duration. ` +
         `For such jobs, use a TTL of ${formatAdvisedTtl(adviseTtlMs(unrenewedMs))} or more, or renew the lock while the job runs.`,
     },
   ];

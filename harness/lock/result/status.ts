@@ -1,5 +1,5 @@
 import { findHotKeys, isPerformanceOnly, type LockPlan } from "../../contracts/lock-plan.ts";
-import { formatCountWithNoun, formatNanoseconds } from "../../core/words.ts";
+import { formatCountWithNoun, formatMilliseconds } from "../../core/words.ts";
 import { type FaultWindow, faultWindows, isInterruptingFault, overlapsInterval } from "../../history/fault-windows.ts";
 import type { RoundIndex } from "../../history/round-index.ts";
 import { assessStatisticalPower, MIN_BASELINE_DUPLICATES } from "../../results/add-figures.ts";
@@ -94,7 +94,7 @@ function powerReason({ concurrentDuplicatesInControl: seen, faultWindows }: Stat
   const ranMs = plan.roundMs * plan.rounds.length;
   const needs = `a verdict needs ${MIN_BASELINE_DUPLICATES.concurrentDuplicates} duplicated jobs, spread over at least ${MIN_BASELINE_DUPLICATES.faultWindows} faults`;
   if (seen === 0) {
-    return `Without a lock, no job ran twice at the same time in ${formatNanoseconds(ranMs * 1e6)}. So a lock that does nothing would have passed too: ${needs}. ${adviseOnNoOverlap(plan)}`;
+    return `Without a lock, no job ran twice at the same time in ${formatMilliseconds(ranMs)}. So a lock that does nothing would have passed too: ${needs}. ${adviseOnNoOverlap(plan)}`;
   }
   const forCount = MIN_BASELINE_DUPLICATES.concurrentDuplicates / seen;
   const forWindows = MIN_BASELINE_DUPLICATES.faultWindows / Math.max(1, faultWindows);
@@ -106,7 +106,7 @@ function powerReason({ concurrentDuplicatesInControl: seen, faultWindows }: Stat
 }
 
 function adviseOnNoOverlap({ roundMs, visibilityMs, profile, queue, usesDoneMarker }: LockPlan): string {
-  const timeout = `the visibility timeout of ${formatNanoseconds(visibilityMs * 1e6)}`;
+  const timeout = `the visibility timeout of ${formatMilliseconds(visibilityMs)}`;
   if (roundMs < 2 * visibilityMs)
     return `The rounds leave little time for a redelivery after ${timeout}. Use a longer --duration.`;
   if (queue.name === "bullmq" && !usesDoneMarker && queue.options?.stalledIntervalMs === undefined)
@@ -127,7 +127,7 @@ function passedReason({ plan, arms, bounds }: RunStatusInput): string {
   if (findHotKeys(plan)) return "No faults were injected. `harness matrix` shows which faults a lock survives.";
   if (isPerformanceOnly(plan)) {
     const tookLonger = arms.some(({ role, jobs }) => role === "control" && jobs.duplicated > 0);
-    const why = ` Some jobs took longer than the visibility timeout of ${formatNanoseconds(plan.visibilityMs * 1e6)}. The queue delivered them again, and without a lock they ran twice.`;
+    const why = ` Some jobs took longer than the visibility timeout of ${formatMilliseconds(plan.visibilityMs)}. The queue delivered them again, and without a lock they ran twice.`;
     const faults = plan.hasOnlyLatency ? "Only latency was added" : "No faults were injected";
     return `${faults}, so this run measures only performance and says nothing about safety.${tookLonger ? why : ""}`;
   }

@@ -5,7 +5,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import type { CreateLock, Lock, LockContext, ReleaseOptions } from "../../contracts/lock-adapter.ts";
 import { messageOf } from "../../core/errors.ts";
 import { randomStream } from "../../core/random-stream.ts";
-import { formatNanoseconds } from "../../core/words.ts";
+import { formatMilliseconds } from "../../core/words.ts";
 import { sourceAddress } from "../../faults/proxy/sources.ts";
 import { reportProgress } from "../../simulation/process/progress.ts";
 import type { CommandLine } from "../../simulation/redis/model.ts";
@@ -202,7 +202,7 @@ export class DirectCalls {
       const tookMs = this.nowMs - this.stepStart.atMs;
       const isBusy = this.events - this.stepStart.events > STUCK_AFTER_EVENTS;
       if (tookMs <= STUCK_AFTER_MS && !isBusy) continue;
-      const clause = `a call had not returned after ${formatNanoseconds(tookMs * 1e6)}`;
+      const clause = `a call had not returned after ${formatMilliseconds(tookMs)}`;
       return new BrokenCallsError(isBusy ? "busy" : "hangs", clause);
     }
   }

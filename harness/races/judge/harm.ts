@@ -3,7 +3,7 @@
 import { isDeepStrictEqual } from "node:util";
 import { groupBy } from "../../core/collections.ts";
 import { redactAndTruncate, redactSecrets } from "../../core/secrets.ts";
-import { formatCountWithNoun, joinWithAnd } from "../../core/words.ts";
+import { formatCountWithNoun, formatMilliseconds, joinWithAnd } from "../../core/words.ts";
 import { elideCommonPrefix } from "../../results/common-start.ts";
 import { isFileTable } from "../../service/data/job-files.ts";
 import { type Answer, formatStatus, isAccepted, type Outcome, type Row } from "../../service/data/outcome.ts";
@@ -19,7 +19,6 @@ import {
 import { formatRowCells, type RowDiff } from "./compare.ts";
 import { isDuplicateExternalCall, type RunVerdict } from "./judge.ts";
 import type { SequentialRequestOrder } from "./orders.ts";
-import { formatDuration } from "./times.ts";
 
 const MAX_DIFF_LINES = 8;
 const MAX_DIFF_COLUMNS = 5;
@@ -63,7 +62,7 @@ export function explainViolation(
   if (grade === "blocked") {
     const { answer, waitedMs } = seen.probe!;
     return [
-      `${subject} no longer works: it gets ${formatStatuses([answer])}${waitedMs > 0 ? `, even ${formatDuration(waitedMs)} later` : ""}.`,
+      `${subject} no longer works: it gets ${formatStatuses([answer])}${waitedMs > 0 ? `, even ${formatMilliseconds(waitedMs)} later` : ""}.`,
       "Without the fault, the same call succeeds.",
     ];
   }

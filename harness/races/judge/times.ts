@@ -1,5 +1,6 @@
 // Compares future timestamps, such as expiry dates, by their distance from the end of the run. Ignoring them would hide
 // an expiry that was extended twice.
+import { formatMilliseconds } from "../../core/words.ts";
 import type { Outcome } from "../../service/data/outcome.ts";
 import { type FieldMasks, formatRowCells, isTableIgnored, type RowDiff, subtractMultiset } from "./compare.ts";
 import { collectValuesByField, parseTimestampMs, TIMESTAMP_SLACK_MS } from "./noise.ts";
@@ -47,7 +48,7 @@ export function findTimeDifferences(
     const column = field.slice(table.length + 1);
     if (generated.includes(column)) return [];
     return [gap.otherMs, gap.ownMs].map((ms, index): RowDiff => {
-      const cells = { [column]: ms === 0 ? "(past)" : `(now + ${formatDuration(ms)})` };
+      const cells = { [column]: ms === 0 ? "(past)" : `(now + ${formatMilliseconds(ms)})` };
       return { table, source, host, cells, text: formatRowCells(cells), isExtra: index === 1 };
     });
   });
@@ -86,10 +87,3 @@ function parseTimestamps(values: readonly unknown[] = []): { text: string; ms: n
  */
 const listFutureOffsetsMs = (times: readonly { ms: number }[], { clock }: Outcome): number[] =>
   times.map(({ ms }) => Math.max(0, ms - clock.untilMs)).sort((a, b) => a - b);
-
-const DURATION_UNITS = Object.entries({ days: 86_400_000, h: 3_600_000, min: 60_000 });
-
-export function formatDuration(ms: number): string {
-  const [unit, unitMs] = DURATION_UNITS.find(([, size]) => ms >= 2 * size) ?? ["s", 1_000];
-  return `${Number((ms / unitMs).toFixed(1))} ${unit}`;
-}

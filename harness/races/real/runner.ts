@@ -3,6 +3,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { UsageError } from "../../core/errors.ts";
 import { redactSecretsIn } from "../../core/secrets.ts";
 import { unlessAborted } from "../../core/waiting.ts";
+import { formatMilliseconds } from "../../core/words.ts";
 import { NO_CRASH_PROPERTY } from "../../search/properties.ts";
 import type { Checkpoint } from "../../service/data/data.ts";
 import { formatStatus, type Outcome } from "../../service/data/outcome.ts";
@@ -12,7 +13,6 @@ import type { LoadedScenario } from "../../service/scenario/load.ts";
 import { DEFAULT_RUN_SETTINGS, type TestRunSettings } from "../../service/scenario/testbed.ts";
 import { PAUSE, type ScenarioOutline, type Schedule, serializeTrial } from "../../service/scenario/trial.ts";
 import { withLuaScriptTitles } from "../../traffic/timeline.ts";
-import { formatDuration } from "../judge/times.ts";
 import { playTrial } from "../play.ts";
 import { describeDeadlock } from "../search/deadlock.ts";
 import { FlakyRunError } from "../search/profiler.ts";
@@ -118,8 +118,8 @@ export class RealTimeRunner implements ScenarioRunner, ProcessControl {
   get leftOut(): string[] {
     return [
       this.options.plan.http
-        ? `background work more than ${formatDuration(this.backgroundWindowMs)} after the response (--background-within)`
-        : `what the job does after being idle for more than ${formatDuration(this.backgroundWindowMs)} (--background-within)`,
+        ? `background work more than ${formatMilliseconds(this.backgroundWindowMs)} after the response (--background-within)`
+        : `what the job does after being idle for more than ${formatMilliseconds(this.backgroundWindowMs)} (--background-within)`,
       ...(this.fixedPort ? [`races between processes, because the service has the fixed port ${this.fixedPort}`] : []),
       ...(this.unstubbedHosts.size > 0
         ? [`calls to hosts without a stub, which were refused (${[...this.unstubbedHosts].join(", ")})`]
@@ -166,7 +166,7 @@ export class RealTimeRunner implements ScenarioRunner, ProcessControl {
     const { servers, startCpuMs } = deployment.processes;
     this.servers = servers.length;
     if (this.spentMs === 0 && startCpuMs > SKIP_KILLS_IF_STARTUP_EXCEEDS_MS && !options.killsSlowStarters)
-      this.whyNoKills = `each restart takes ${formatDuration(startCpuMs)} of CPU time (set --time to test kills anyway)`;
+      this.whyNoKills = `each restart takes ${formatMilliseconds(startCpuMs)} of CPU time (set --time to test kills anyway)`;
   }
 
   get hasSkippedSetup(): boolean {
@@ -225,7 +225,7 @@ export class RealTimeRunner implements ScenarioRunner, ProcessControl {
     const { deployment } = this.running;
     const startMs = performance.now();
     this.options.tell(
-      `Several requests left inconsistent state after a fault. Waiting ${formatDuration(ms)} to see if the service repairs any of them (shorten the wait with --recover-within).`,
+      `Several requests left inconsistent state after a fault. Waiting ${formatMilliseconds(ms)} to see if the service repairs any of them (shorten the wait with --recover-within).`,
     );
     const isSilent = await deployment.runUntilAborted(() => deployment.testbed.staysSilent(ms));
     this.spentMs += performance.now() - startMs;

@@ -1,6 +1,6 @@
 // Workarounds for user tests that fail against the service that Holdfast starts. After a failed run, one workaround is
 // enabled and the tests run again.
-import { formatDuration } from "../judge/times.ts";
+import { formatMilliseconds } from "../../core/words.ts";
 import type { TestRunSummary } from "./diagnosis.ts";
 
 /**
@@ -41,7 +41,7 @@ export class FailingUserTestFixer {
   private avoidRestart({ hasFailed, mentionsTimeout, restartMs }: TestRunSummary): string | undefined {
     if (this.movesSessions || !hasFailed || !mentionsTimeout || restartMs < SLOW_RESTART_THRESHOLD_MS) return undefined;
     this.movesSessions = true;
-    return `Restarting the service on the tests' database delayed a test by ${formatDuration(restartMs)}, so Holdfast moves the service's connections to that database instead.`;
+    return `Restarting the service on the tests' database delayed a test by ${formatMilliseconds(restartMs)}, so Holdfast moves the service's connections to that database instead.`;
   }
 
   private sharePort({ hasFailed, requests }: TestRunSummary): string | undefined {

@@ -1,6 +1,7 @@
 // Explains why a redelivered job did its work twice, and decides which such failures are tolerated.
 
 import { redactAndTruncate } from "../../core/secrets.ts";
+import { formatMilliseconds } from "../../core/words.ts";
 import { isReadOnly } from "../../redis/commands.ts";
 import { isFileTable } from "../../service/data/job-files.ts";
 import { toKeyTableName } from "../../service/data/outcome.ts";
@@ -20,7 +21,6 @@ import { type RecordedTimelineEntry, setsColumn, withLuaScriptTitles } from "../
 import type { RowDiff } from "../judge/compare.ts";
 import { findChangedKeys, listChangedFields } from "../judge/harm.ts";
 import { isDuplicateExternalCall, type RunVerdict } from "../judge/judge.ts";
-import { formatDuration } from "../judge/times.ts";
 import type { JudgedRun } from "./judge-run.ts";
 import type { ActionProfile, Profiler } from "./profiler.ts";
 
@@ -128,7 +128,7 @@ function findCause(profiler: Profiler, { schedule, run }: JudgedRun, ruling: Run
   const heldMs = (steps[lock.releasedAt - 1]!.atMs ?? 0) - (steps[lock.takenAt]!.atMs ?? 0);
   if (lock.ttlMs !== undefined && heldMs > lock.ttlMs)
     return {
-      cause: `The first worker still ran after ${lock.name} had expired. Its TTL is ${formatDuration(lock.ttlMs)}, but the job needs it for ${formatDuration(heldMs)}.`,
+      cause: `The first worker still ran after ${lock.name} had expired. Its TTL is ${formatMilliseconds(lock.ttlMs)}, but the job needs it for ${formatMilliseconds(heldMs)}.`,
       fix: "Give the lock a TTL that outlasts the slowest job, or extend that key before it expires.",
     };
   const second = run.outcome?.redelivery === "waited" ? "waited, and then did the work again" : "did the work anyway";

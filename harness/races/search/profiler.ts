@@ -3,6 +3,7 @@
 
 import { isTelemetryHost } from "../../core/host-names.ts";
 import { redactAndTruncate } from "../../core/secrets.ts";
+import { formatMilliseconds } from "../../core/words.ts";
 import type { SeenCommand } from "../../search/strategy.ts";
 import {
   analyzeDataAccess,
@@ -30,7 +31,7 @@ import { dropPeriodicExternalCalls, type IdleActivity, learnIdleActivity } from 
 import type { ComparisonRules, RunVerdict } from "../judge/judge.ts";
 import { findVolatileFields } from "../judge/noise.ts";
 import type { SequentialRequestOrder } from "../judge/orders.ts";
-import { findTimeDifferences, formatDuration } from "../judge/times.ts";
+import { findTimeDifferences } from "../judge/times.ts";
 import type { Run, ScenarioRunner, ScheduleRunOptions } from "./runner.ts";
 
 export interface Command extends SeenCommand, DataAccess {
@@ -311,7 +312,7 @@ export class Profiler {
       // Restart the service, because the hanging request could hold a lock or write during a later test run.
       await warm.restart();
       throw new NoResponseError(
-        `Even when sent alone, the request got no response within ${formatDuration(profiled.timing.answerMs)}.`,
+        `Even when sent alone, the request got no response within ${formatMilliseconds(profiled.timing.answerMs)}.`,
       );
     }
     if (warm && !this.outline.isJob && profiled.timing.backgroundMs > REMEASURE_BACKGROUND_WORK_ABOVE_MS) {

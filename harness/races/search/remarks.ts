@@ -2,6 +2,7 @@
 
 import { ATOMIC } from "../../contracts/app-scenario.ts";
 import { redactSecrets, redactSecretsIn } from "../../core/secrets.ts";
+import { formatMilliseconds } from "../../core/words.ts";
 import type { VerdictCaveats } from "../../search/observed.ts";
 import { requireHarmless } from "../../service/assumptions.ts";
 import { ANY_KEY, shareAnyResource, writesRows } from "../../service/data/access.ts";
@@ -13,7 +14,6 @@ import { type Warning, warning } from "../../verdict/warnings.ts";
 import { describeDifferences, describeSequentialOrder } from "../judge/harm.ts";
 import { diffResponseBodies, isViolation } from "../judge/judge.ts";
 import { findDuplicateTokens, findTimestampFields } from "../judge/noise.ts";
-import { formatDuration } from "../judge/times.ts";
 import { describeFailure, listFailedReadStatuses } from "./coverage.ts";
 import type { JudgedRun } from "./judge-run.ts";
 import type { Profiler } from "./profiler.ts";
@@ -65,7 +65,7 @@ export function collectWarnings(
   if (grade === "repeated call") noteLimit(`repeats ${nearest.data[0]!.table}, as --guarantee at-least-once allows`);
   if (grade !== "held") return redactSecretsIn(remarks);
   if (probe && probe.waitedMs > 0)
-    noteLimit(`is refused until its lock expires. It worked again ${formatDuration(probe.waitedMs)} later`);
+    noteLimit(`is refused until its lock expires. It worked again ${formatMilliseconds(probe.waitedMs)} later`);
   const equal = ruling.comparisons.filter(({ data }) => data.length === 0);
   const seeming = answers.filter(isSuccess);
   if (testsClientRetry(trial) && equal.every(({ order }) => order.actions.length < seeming.length)) {

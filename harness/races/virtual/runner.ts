@@ -2,6 +2,7 @@
 
 import { availableParallelism } from "node:os";
 import { NO_BUSY_LOOP } from "../../contracts/command-fault.ts";
+import { formatMilliseconds } from "../../core/words.ts";
 import type { ScheduleRunRequest } from "../../search/observed.ts";
 import { NO_CRASH_PROPERTY } from "../../search/properties.ts";
 import type { EventBudget, FaultSchedule } from "../../search/strategy.ts";
@@ -10,7 +11,6 @@ import { DEFAULT_RECOVERY_TIMEOUT_MS, type TestRunSettings } from "../../service
 import { PAUSE, type ScenarioTrial, type Schedule, serializeTrial } from "../../service/scenario/trial.ts";
 import type { SimulationProcess } from "../../simulation/explore/virtual-process.ts";
 import type { VirtualRun } from "../../simulation/virtual/runner.ts";
-import { formatDuration } from "../judge/times.ts";
 import type { Run, ScenarioRunner, ScenariosUnderTest, ScheduleRunOptions } from "../search/runner.ts";
 
 export interface SimulatedRunSettings extends TestRunSettings {
@@ -65,7 +65,7 @@ export class VirtualRunner implements ScenarioRunner {
     this.options = options;
     this.subject = subject;
     this.leftOut = [
-      `background work more than ${formatDuration(subject.recoverWithinMs ?? DEFAULT_RECOVERY_TIMEOUT_MS)} after its request`,
+      `background work more than ${formatMilliseconds(subject.recoverWithinMs ?? DEFAULT_RECOVERY_TIMEOUT_MS)} after its request`,
     ];
     this.pool = [{ process: first, waiting: 0 }];
   }

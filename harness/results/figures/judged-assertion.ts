@@ -1,5 +1,5 @@
 // A judged limit of `--assert`: its row in a result, its wording, and its effect on the verdict.
-import { formatNanoseconds } from "../../core/words.ts";
+import { formatMilliseconds } from "../../core/words.ts";
 import { decidePassedOrUntested } from "../../verdict/evidence.ts";
 import type { Property } from "../../verdict/property.ts";
 import { verdictOf } from "../../verdict/verdict.ts";
@@ -72,7 +72,7 @@ function format(value: number, unit: FigureUnit, maximumSignificantDigits = 3): 
       "en-US",
       Math.abs(number) >= 1_000 ? { maximumFractionDigits: 0 } : { maximumSignificantDigits },
     );
-  if (unit === "ms") return value >= 1_000 ? formatNanoseconds(value * 1e6) : `${write(value)} ms`;
+  if (unit === "ms") return value >= 1_000 ? formatMilliseconds(value) : `${write(value)} ms`;
   if (unit === "share") return `${write(100 * value)}%`;
   if (unit === "/s") return `${write(value)}/s`;
   return unit === "index" || unit === "" ? write(value) : `${write(value)} ${unit}`;
