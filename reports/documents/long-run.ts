@@ -139,7 +139,7 @@ export function describeLatencyGrowth(result: LockResult): string[] {
     const count = Math.ceil(SHARE_AT_EACH_END * mediansMs.length);
     const [startMs, endMs] = [medianOf(mediansMs.slice(0, count)), medianOf(mediansMs.slice(-count))];
     const hasGrown = endMs > Math.max(LATENCY_GROWTH.factor * startMs, startMs + LATENCY_GROWTH.ms);
-    return `Latency with ${label} ${hasGrown ? "grew" : "did not grow"}: acquire p50 in the rounds went from ${formatMs(startMs)} to ${formatMs(endMs)}.`;
+    return `In the rounds, latency with ${label} ${hasGrown ? "grew" : "did not grow"}: acquire p50 outside pauses went from ${formatMs(startMs)} to ${formatMs(endMs)}.`;
   });
 }
 
