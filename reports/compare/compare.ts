@@ -286,7 +286,7 @@ const notCompared = new Set(
 
 /** Options that may differ between comparable runs, such as the code under test and the run's length. */
 const mayDiffer = new Set(
-  "assert bail program env start effect effectFile effectHttp lock control sideBySide resume crdt scenario rounds duration time schedules repeat redisBin redis allowSaturation skipTests emitTest journal failOn shard network sandbox".split(
+  "assert bail program env start effect effectFile effectHttp lock control sideBySide resume crdt scenario rounds duration time schedules repeat redisBin redis allowSaturation skipTests emitTest journal failOn shard network sandbox allowPort allowWrite".split(
     " ",
   ),
 );

@@ -25,6 +25,7 @@ test.each([
   ["lock", "workers", "workers!"],
   ["lock", "out", undefined],
   ["lock", "duration", "duration"],
+  ["lock", "allowWrite", "allowWrite"],
   ["lock", "shard", "shard"],
   ["converge", "shard", "shard!"],
   ["lock", "regions", "regions!"],
