@@ -80,7 +80,9 @@ export const command = defineCommand({
     if (values.fromApp)
       io.stdout(`\nNext: npx harness explore ${shellQuote(`./${relative(io.cwd, join(folder, files[0]!.path))}`)}\n`);
     if (values.ci)
-      io.stdout("\nTo add a test to the workflow, run it without --out, and then run `harness init --ci --force`.\n");
+      io.stdout(
+        "\nThe workflow copies the latest run of each command, except runs with --out. After another run, update it with `harness init --ci --force`.\n",
+      );
     if (values.ci && !isNamed("holdfast", folder))
       io.stdout(`\nThe workflow needs holdfast in package.json: npm i -D ${HOLDFAST_SOURCE}\n`);
     if (isOfRuns) return 0;
