@@ -221,7 +221,7 @@ export const saturation: Benchmark = {
 export const saturationThroughCall: Benchmark = {
   name: "saturation through --call",
   method:
-    "`--rate max` with 4 warm workers on a user's module, medians of 5 turns. The peer calls that module in a warm bare loop",
+    "`--rate max` with 4 warm workers on a user's module, medians of 5 turns. The peer calls it in a warm loop, with equally long keys",
   async run() {
     const ours: number[] = [];
     const bare: number[] = [];

@@ -16,6 +16,9 @@ Socket.prototype.write = function (...args) {
 };
 const { acquire, release } = await import("./set-nx-as-written.mjs");
 
+/** As long as the prefix of a run, because Node and Redis need more time for a longer key. */
+const KEY_PREFIX = "holdfast:lock-20270101T000000Z-000000:";
+
 let cycles = 0;
 const startMs = performance.now() + warmUpSeconds * 1000;
 const endMs = startMs + seconds * 1000;
@@ -24,7 +27,7 @@ process.stdout.write(`${(cycles * 1000) / (performance.now() - startMs)}\n`, () 
 
 async function runLane(lane) {
   for (let cycle = 0; performance.now() < endMs; cycle += 1) {
-    const name = `bare:lock:${process.pid}-${lane}-${cycle}`;
+    const name = `${KEY_PREFIX}${process.pid}-${lane}-${cycle}`;
     await release(name, await acquire(name, 15_000));
     if (performance.now() >= startMs) cycles += 1;
   }
