@@ -47,22 +47,26 @@ export function parseJobLog(text: string, roles: readonly ColumnRole[]): JobLog 
 /** False for an empty line, a comment and a Markdown fence. */
 const hasData = (line: string): boolean => !/^\s*(?:$|\/\/|#|```)/.test(line);
 
-const tryParseJson = (text: string): unknown => tryOr(() => parseJson(text), undefined);
+const tryParseJson5 = (text: string): unknown => tryOr(() => parseJson(text), undefined);
 
 function readJsonLines(text: string, reader: RowReader): void {
   for (const [index, line] of text.split("\n").entries())
-    if (hasData(line)) atPlace(`line ${index + 1}`, () => addJsonRow(tryParseJson(line), reader));
+    if (hasData(line)) atPlace(`line ${index + 1}`, () => addJsonRow(tryParseJson5(line), reader));
 }
 
 function readJsonArray(text: string, reader: RowReader): void {
-  const rows = tryParseJson(text);
+  const rows = tryParseJson5(text);
   if (!Array.isArray(rows)) throw new UnitError("it is no valid JSON array. Write one JSON object on each line.");
   for (const [index, row] of rows.entries()) atPlace(`item ${index + 1}`, () => addJsonRow(row, reader));
 }
 
 function addJsonRow(row: unknown, reader: RowReader): void {
   if (typeof row !== "object" || row === null) throw new UnitError("each job must be one JSON object.");
-  reader.columns ??= findColumns(Object.keys(row), reader.roles, Object.keys(row));
+  const names = Object.keys(row);
+  reader.columns ??= findColumns(names, reader.roles, names);
+  // The first jobs may have no duration.
+  if (!reader.columns.duration && reader.roles.includes("duration") && names.some(isNameOfDuration))
+    reader.columns.duration = findColumns(names, ["duration"], names).duration;
   reader.add(row as Row);
 }
 
@@ -73,6 +77,8 @@ const looksLikeJob = (cells: readonly string[]): boolean =>
   /^\d/.test(cells[0]!) || cells.some((cell) => /^\d{4}/.test(cell));
 
 const toPlainName = (name: string): string => name.toLowerCase().replace(/[^a-z0-9]/g, "");
+
+const isNameOfDuration = (name: string): boolean => COLUMN_NAMES.duration.test(toPlainName(name));
 
 const MAX_TITLE_LINES = 10;
 
@@ -215,7 +221,8 @@ class RowReader {
     if (!duration) return;
     // NFKC turns full-width digits into plain ones, and the micro sign into a Greek letter.
     const text = readCell(row, duration).normalize("NFKC").replace("μ", "u");
-    log.durationsMs.push(NO_VALUE.test(text) ? undefined : this.readDurationMs(text, duration.unit, "duration"));
+    const durationMs = NO_VALUE.test(text) ? undefined : this.readDurationMs(text, duration.unit, "duration");
+    log.durationsMs[log.timesMs.length - 1] = durationMs;
   }
 
   private readTimeMs(text: string, unit: string | undefined): number {

@@ -67,6 +67,7 @@ test("jobs that were logged in whole seconds are spread over them", () => {
 
 test.each([
   "time,duration_ms\n0s,\n1s,40\n2s,n/a",
+  '{"time":"0s"}\n{"time":"1s","duration_ms":40}\n{"time":"2s"}',
   '{"time":"0s","duration_ms":null}\n{"time":"1s","duration_ms":40}\n{"time":"2s","duration_ms":NaN}',
 ])("a job without a duration gets that of another job: %j", async (text) => {
   const { plan: planned } = await plan(text);
