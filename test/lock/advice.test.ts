@@ -1,19 +1,14 @@
 // @module-tag long
 // @module-tag build
 
-import { resolve } from "node:path";
 import { describe, expect, test } from "vitest";
 import { exploreResultSchema } from "../../harness/results/explore-schema.ts";
+import { searchForDefects } from "../support/lock-search.ts";
+import { lockFixture } from "../support/long-use.ts";
 import { folderForTest, startHarness } from "../support/run-harness.ts";
 
-async function search(options) {
-  const call = `withLock(name, ttlMs, work, ${JSON.stringify(options)})`;
-  const lock = ["--lock", resolve("test/fixtures/locks/mendable.mjs"), "--call", call];
-  const args = ["explore", ...lock, "--seed", "1", "--time", "1ms", "--cores", "1", "--json"];
-  const { stdout, stderr } = await startHarness(args, folderForTest());
-  expect(stdout, stderr).not.toBe("");
-  return exploreResultSchema.parse(JSON.parse(stdout));
-}
+const lockWith = (options) =>
+  lockFixture("mendable.mjs", `call=withLock(name, ttlMs, work, ${JSON.stringify(options)})`);
 
 // The fixture implements each bug, and also the fix that Holdfast advises for it.
 describe.each([
@@ -45,13 +40,16 @@ describe.each([
   ["grant after 30 s", "Grant the lock only if Redis answers OK"],
 ])("harness explore on a lock with the bug '%s'", (mistake, advice) => {
   test("fails the lock and advises the matching fix", async () => {
-    const { status, defects, findings } = await search({ mistake });
-    expect(status).toBe("failed");
-    expect(findings[defects[0].findings[0]].diagnosis?.fix, JSON.stringify(defects[0].steps)).toContain(advice);
+    const { defects } = await searchForDefects(lockWith({ mistake }));
+    expect(defects[0]?.findings[0].diagnosis?.fix, JSON.stringify(defects[0]?.schedule)).toContain(advice);
   });
 
   test("passes the lock once the advised fix is applied", async () => {
-    const { status, findings } = await search({ mistake, isMended: true });
+    const lock = lockWith({ mistake, isMended: true });
+    const args = ["explore", "--lock", lock, "--seed", "1", "--time", "1ms", "--cores", "1", "--json"];
+    const { stdout, stderr } = await startHarness(args, folderForTest());
+    expect(stdout, stderr).not.toBe("");
+    const { status, findings } = exploreResultSchema.parse(JSON.parse(stdout));
     expect(status, findings.find(({ inherent }) => !inherent)?.message).toBe("passed");
   });
 });

@@ -4,21 +4,21 @@
 // A decoy has the symptom of a well-known bug, but another cause. The snapshot lists the rules that fire for it, by
 // their cause and fix. Before you update it, read the decoy: each cause must be true of it, and each fix must be one
 // that it lacks.
-import { resolve } from "node:path";
 import { expect, test, vi } from "vitest";
-import { folderForTest, startHarness } from "../support/run-harness.ts";
+import { searchForDefects } from "../support/lock-search.ts";
+import { lockFixture } from "../support/long-use.ts";
 
 const LEFT_BY_RELEASE = "liveness: left by a release";
 const LEFT_BY_ACQUIRE = "liveness: left by a refusal";
 
 async function expectRules(lock, symptom) {
-  const args = ["explore", ...lock, "--seed", "1", "--time", "1ms", "--cores", "1", "--json"];
-  const { defects, findings, suspicions } = JSON.parse((await startHarness(args, folderForTest())).stdout);
-  const failing = defects.filter(({ inherent }) => !inherent);
-  expect([...failing, ...suspicions].map(({ tag }) => tag)).toContain(symptom);
+  const { defects, suspicions } = await searchForDefects(lock);
+  expect([...defects, ...suspicions].map(({ tag }) => tag)).toContain(symptom);
   const rules = [
-    ...failing.map(({ tag, findings: [first] }) => ({ tag, ...findings[first].diagnosis })),
-    ...suspicions.filter(({ tag }) => tag === symptom),
+    ...defects.map(({ tag, findings }) => ({ tag, ...findings[0].diagnosis })),
+    ...suspicions
+      .filter(({ tag }) => tag === symptom)
+      .map(({ tag, findings }) => ({ tag, fix: findings[0].diagnosis?.fix })),
   ].map(({ tag, cause, fix }) => [tag, cause?.replace(/\S*\d\S*/g, "#"), fix].filter(Boolean).join(" | "));
   expect(rules.sort()).toMatchSnapshot();
 }
@@ -77,8 +77,7 @@ test.each([
   ["sorted keys, then waits for other waiters", "liveness: deadlock"],
   ["sorted keys, and the first is renewed too briefly", "exclusion: broken promise"],
 ])("decoy: %s", async (decoy, symptom) => {
-  const call = `withLock(name, ttlMs, work, "${decoy}")`;
-  await expectRules(["--lock", resolve("test/fixtures/locks/decoys.mjs"), "--call", call], symptom);
+  await expectRules(lockFixture("decoys.mjs", `call=withLock(name, ttlMs, work, "${decoy}")`), symptom);
 });
 
 test.each([
@@ -89,7 +88,7 @@ test.each([
   ["clean-up-has-another-token", "orphan lock: left after a refusal"],
   ["one-server-is-listed-twice", "validity: no majority"],
 ])("decoy: %s", async (decoy, symptom) => {
-  const lock = ["--lock", resolve("test/fixtures/locks/adapter-decoys.mjs")];
   vi.stubEnv("DECOY", decoy);
-  await expectRules(lock, symptom);
+  // Holdfast reads an adapter's capabilities once for each set of options, and they differ between the decoys.
+  await expectRules(lockFixture("adapter-decoys.mjs", `decoy=${decoy}`), symptom);
 });
