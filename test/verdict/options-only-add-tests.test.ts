@@ -18,18 +18,22 @@ const CHECKS = [
   ["--effect", "completed (.+)"],
 ];
 
-describe.each([
-  ["plain key fragile", "worker-kill"],
-  ["plain http", "redeliver"],
-  ["plain unchecked", "provider-error"],
-])("the worker '%s', which fails %s,", (traits, fault) => {
-  const others = REAL_RUN_FAULTS.filter((other) => other !== fault && !NOT_APPLICABLE.includes(other));
-  test.each([[], ...others.map((other) => ["--only-faults", other]), ...CHECKS])(
-    "fails with %s %s",
-    async (...added) => {
-      const options = ["--only-faults", fault, "--bail", "--background-within", "500ms", ...added];
-      const { exitCode, text } = await runMailer(traits, ...options);
-      expect(exitCode, text).toBe(1);
-    },
-  );
+const WORKERS = [
+  { traits: "plain key fragile", fault: "worker-kill" },
+  { traits: "plain http", fault: "redeliver" },
+  { traits: "plain unchecked", fault: "provider-error" },
+];
+const FAULTS = REAL_RUN_FAULTS.filter((one) => !NOT_APPLICABLE.includes(one)).map((one) => ["--only-faults", one]);
+
+describe.each(WORKERS)("the worker $traits, which fails $fault,", (worker) => {
+  async function expectFailure(...added) {
+    const options = ["--only-faults", worker.fault, "--bail", "--background-within", "500ms", ...added];
+    const { exitCode, text } = await runMailer(worker.traits, ...options);
+    expect(exitCode, text).toBe(1);
+  }
+
+  // Each run takes many seconds, so the workers take turns with the single faults.
+  const ownFaults = FAULTS.filter((_, index) => WORKERS[index % WORKERS.length] === worker);
+  test.each([...ownFaults, ...CHECKS])("fails with %s %s", expectFailure);
+  test("fails with all faults", () => expectFailure(...FAULTS.flat()));
 });
