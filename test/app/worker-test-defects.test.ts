@@ -199,7 +199,8 @@ test.runIf(findSidekiq())(
   "a Sidekiq worker with an idempotency key does its job exactly once under every fault except a crash, which loses the job",
   async () => {
     const { rows, text } = await runWorkerTest(["--start", "ruby mail_job.rb {id}"], "sidekiq -r ./mail_job.rb");
-    expect(rows, text).toEqual([ONCE, ONCE, ONCE, "failed: lost", ONCE, ONCE, ONCE, ONCE]);
+    // Net::HTTP gives up on a silent provider after 60 s.
+    expect(rows, text).toEqual([ONCE, ONCE, ONCE, "failed: lost", ONCE, ONCE, ONCE, "passed: times out"]);
     expect(text).toContain("default fetch removes a job from Redis before it runs");
     expect(text).not.toContain("Fix:");
   },
