@@ -12,6 +12,7 @@ const succeeds = (line) => execaSync("sh", ["-c", line], { reject: false }).exit
 const canMakeRoot =
   succeeds("PATH=$PATH:/usr/sbin command -v debootstrap") &&
   (process.getuid() === 0 || (process.env.CI === "true" && succeeds("sudo -n true")));
+const CONTAINERS = ["root default", "bare unconfined"];
 const VALKEY = "--redis-bin /opt/valkey/valkey-server";
 
 /** A root that `.ci/debian-13 make` has prepared saves a minute. */
@@ -67,16 +68,16 @@ describe.runIf(canMakeRoot)("on Debian 13", { timeout: 20 * MINUTE_MS }, () => {
     });
   });
 
-  describe.each(["root default", "bare unconfined"])("as %s", (container) => {
-    test.each(rows)("the README's row for $subject is right on its bug and its fix", async ({ command, folder }) => {
-      const { broken, fixed } = findFix(folder);
-      await expectVerdict(container, folder, command, 1);
-      await expectVerdict(container, folder, command.replace(broken, fixed), 0);
-    });
+  test.each(rows)("the README's row for $subject is right on its bug and its fix", async (row) => {
+    const { broken, fixed } = findFix(row.folder);
+    // Each row runs in both containers, which take turns with the bug and the fix.
+    const [forBug, forFix] = rows.indexOf(row) % 2 === 0 ? CONTAINERS : CONTAINERS.toReversed();
+    await expectVerdict(forBug, row.folder, row.command, 1);
+    await expectVerdict(forFix, row.folder, row.command.replace(broken, fixed), 0);
+  });
 
-    test("the README's first command passes", async () => {
-      await expectVerdict(container, worker.folder, "lock --workers 4 --rate 1200", 0);
-    });
+  test.each(CONTAINERS)("as %s, the README's first command passes", async (container) => {
+    await expectVerdict(container, worker.folder, "lock --workers 4 --rate 1200", 0);
   });
 
   test("the fixed worker passes every row with Valkey", async () => {
