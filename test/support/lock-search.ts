@@ -18,7 +18,7 @@ export async function ownerForTest() {
   return { supervisor, signal: new AbortController().signal };
 }
 
-/** A search ends some processor time after its first defect. With a fixed cost, it ends alike on every machine. */
+/** A search limits its processor time. With a fixed cost per schedule, it runs the same ones on every machine. */
 const SCHEDULE_COST_MS = 20;
 
 function startRunner(owner) {
@@ -33,7 +33,7 @@ function startRunner(owner) {
 
 /**
  * Runs the search of `harness explore --time 1ms`, and returns the defects that fail the lock, the most severe first.
- * It leaves out the command's start and the leak test, which would take most of the time.
+ * It skips the leak test, which adds no defect to this list.
  */
 export async function searchForDefects(text: string) {
   const options = { ...(await ownerForTest()), seed: 1, budget: { timeMs: 1 }, cores: 1 };
