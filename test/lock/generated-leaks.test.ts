@@ -58,6 +58,8 @@ test.each([
   ["log-of-a-day", []],
   ["markers", [{ pattern: "done:*", perCall: 1, ttlMs: expect.closeTo(7 * 86_400_000, -4) }]],
   ["counter", [{ pattern: "fence:*", perCall: 1 }]],
+  ["markers-via-a-map", [{ pattern: "done:*" }]],
+  ["counter-via-a-map", [{ pattern: "fence:*" }]],
   ["counter-in-a-hash", [{ pattern: "state:*" }]],
   ["timeout", []],
   ["poller", []],

@@ -45,18 +45,19 @@ async function watchAllocations(census: Census, steps: readonly Step[], session:
   const buffersBytes = process.memoryUsage().arrayBuffers;
   const levelsBytes: number[] = [];
   let calls = 0;
-  let alive: Allocation[] = [];
   for (const goal of READ_AFTER_CALLS) {
     calls += await repeatInTurn(census.calls, steps, goal - calls);
     await census.count(() => repeatInTurn(census.calls, steps, 0));
     // Most locks end at the first reading, so only the later ones pay for more collections.
-    await freeGarbage(census.calls, levelsBytes.length === 0 ? 2 : 8);
-    alive = listAllocations((await session.post("HeapProfiler.getSamplingProfile")).profile.head, undefined);
-    const bytes = sumBytes(alive);
+    const bytes = sumBytes(await listSurvivors(census.calls, session, levelsBytes.length === 0 ? 2 : 8));
     if (bytes < MIN_BYTES_PER_CALL * calls || bytes < MIN_FACTOR * (levelsBytes.at(-1) ?? 0)) return [];
     levelsBytes.push(bytes);
     if (levelsBytes.length > 2 && bytes + process.memoryUsage().arrayBuffers > MAX_BYTES) break;
   }
+  // V8 shares equal strings among maps, so a key in the simulated Redis can keep alive a string that the lock made.
+  census.stored.deleteAll();
+  const alive = await listSurvivors(census.calls, session, 2);
+  if (sumBytes(alive) < MIN_BYTES_PER_CALL * calls) return [];
   // The profiler sees a buffer's handle, but not its content.
   const grewBy = sumBytes(alive) + Math.max(0, process.memoryUsage().arrayBuffers - buffersBytes);
   const place = findMainPlace(alive);
@@ -76,14 +77,17 @@ async function repeatInTurn(calls: DirectCalls, steps: readonly Step[], count: n
 }
 
 /**
- * Weak references and finalizers let go of their objects only between two turns of the real event loop. On Node 26,
- * the signals of `AbortSignal.any` need four such turns.
+ * Lists the lock's allocations that survive garbage collection.
+ * @param turns of the real event loop. Weak references and finalizers let go of their objects only between two of
+ * them. On Node 26, the signals of `AbortSignal.any` need four.
  */
-async function freeGarbage(calls: DirectCalls, turns: number): Promise<void> {
+async function listSurvivors(calls: DirectCalls, session: Session, turns: number): Promise<Allocation[]> {
+  for (const { model } of calls.servers) model.dropExpired();
   for (let turn = 0; turn < turns; turn += 1) {
     await calls.world.time.awaitRealWork(Promise.resolve());
     collectGarbage();
   }
+  return listAllocations((await session.post("HeapProfiler.getSamplingProfile")).profile.head, undefined);
 }
 
 const sumBytes = (allocations: readonly Allocation[]): number => sum(allocations, ({ bytes }) => bytes);

@@ -88,6 +88,12 @@ export class StoredItems {
       model.apply([{ db, key, entry: { ...entry, expiresAtMs } }]);
   }
 
+  /** Empties all servers. The lock may not work afterwards. */
+  deleteAll(): void {
+    this.keys.clear();
+    for (const { model } of this.calls.servers) model.startEmpty();
+  }
+
   forgetRenewals(): void {
     for (const stored of this.keys.values()) stored.renewals = 0;
   }

@@ -295,6 +295,11 @@ export class RedisModel {
     this.#options.onKeysLost?.();
   }
 
+  /** Deletes the expired keys now, instead of at their next use. */
+  dropExpired(): void {
+    for (const database of this.#databases) database.dropExpired();
+  }
+
   /** Deletes every key that has an expiry, as a server with too little memory does under a `volatile-*` policy. */
   evict(): void {
     let evicted = 0;
@@ -355,7 +360,7 @@ export class RedisModel {
     if (name !== "notify-keyspace-events") return;
     const sweepLater = () =>
       this.#options.schedule(this.#nowMs() + SWEEP_EVERY_MS, () => {
-        for (const database of this.#databases) database.keys();
+        this.dropExpired();
         this.#cancelSweep = sweepLater();
         this.#serve();
       });
