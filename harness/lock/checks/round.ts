@@ -348,11 +348,11 @@ export class LockRound {
    */
   private replayedTrace(): readonly TraceEvent[] {
     const failover = faultWindows(this.index).find(({ effects }) => effects.takesKeys === "failover");
-    const [first] = this.trace;
-    if (!failover || !first) return this.trace;
+    if (!failover) return this.trace;
     const fromNs = failover.startNs - (failover.injected?.detail?.action === "observed" ? FAILOVER_NOTICE_LAG_NS : 0);
-    const atNs = this.index.armRound.events.at(-1)!.atNs;
-    const gap: TraceEvent = { ...first, atNs, detail: { kind: "gap", node: 1, forNs: atNs - fromNs } };
+    const { atNs, round, arm } = this.index.armRound.events.at(-1)!;
+    const detail = { kind: "gap", node: 1, forNs: atNs - fromNs } as const;
+    const gap: TraceEvent = { atNs, round, arm, worker: 0, op: "trace", phase: "info", detail };
     return [...this.trace.filter((event) => event.atNs < fromNs), gap];
   }
 

@@ -116,9 +116,14 @@ export const processEndNs = ({ index }: LockRound, execution: JobExecution): num
 export const processOrRoundEndNs = (round: LockRound, execution: JobExecution): number =>
   processEndNs(round, execution) ?? endOfRoundNs(round.index);
 
-/** The longest lease that the lock may use. If its TTL is unknown, the TTL of any traced key may be the lease. */
+/**
+ * The longest lease that the lock may use. If its TTL is unknown, the TTL of any traced key may be the lease. A gap in
+ * the trace, such as the time after a failover, may hide a lease of any length.
+ */
 function longestLeaseMs(round: LockRound): number {
-  if (!round.capabilities.choosesTtl || round.chosenTtlMs !== undefined) return round.ttlMs;
+  const { choosesTtl, keepsTtl } = round.capabilities;
+  if (!choosesTtl || round.chosenTtlMs !== undefined) return round.ttlMs;
+  if (!keepsTtl && round.holds.some((hold) => round.isUnknown(hold.key, hold))) return Number.POSITIVE_INFINITY;
   return round.trace.reduce((longestMs, event) => {
     const change = isCommandEvent(event) ? keyChangeOf(event.detail) : undefined;
     const ttlMs = (change && "ttlMs" in change && change.ttlMs) || 0;

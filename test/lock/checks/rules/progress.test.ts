@@ -197,6 +197,29 @@ describe("a refused acquire", () => {
     [2, "no grant"],
     [3, ""],
   );
+  const unreleased = answered(hold(1, 300, 400, untraced), "release", { phase: "info", outcome: "unknown" });
+  rule(
+    "a lock's own TTL may have any length if a failover hides all its grants from the trace",
+    ([fault, lock, before]) =>
+      said([before, during(fault, "node:1", 100, 200), unreleased, tries(2_000, 9_000)], {
+        lock,
+        plan: { trace: true },
+      }),
+    [["redis-failover", { lease: "own" }], ""],
+    [["redis-failover", { lease: "own" }, hold(3, 10, 20)], "no grant"],
+    [["redis-failover", { lease: "own", keepsTtl: true }], "no grant"],
+    [["redis-failover", {}], "no grant"],
+    [["redis-pause", { lease: "own" }], "no grant"],
+  );
+  rule(
+    "a grant on the untraced new primary is not blamed on a missing OK, even if the old primary got no command",
+    (fault) =>
+      about(/no OK/).said([during(fault, "node:1", 100, 350), unreleased, tries(2_000, 9_000)], {
+        plan: { trace: true },
+      }),
+    ["redis-failover", ""],
+    ["redis-pause", "warning: no OK"],
+  );
   const failing = (...errors) =>
     errors.map((error, at) =>
       answered(refused(2_000 * (at + 1), undefined, { outcome: "failed" }), "acquire", { error }),
