@@ -7,7 +7,15 @@ import { expect, test } from "vitest";
 import { bin, folderForTest, startHarness } from "../support/run-harness.ts";
 
 const LOCK = ["--lock", resolve("test/fixtures/locks/changed-lock.mjs"), "--call", "withLock(name, ttlMs, work)"];
-const OPTIONS = ["--seed", "7", "--faults", "none", "--no-control", "--skip-tests", "plain-handler,trials,search"];
+const OPTIONS = [
+  "--seed",
+  "7",
+  "--faults",
+  "none",
+  "--no-control",
+  "--skip-tests",
+  "plain-handler,trials,search,leaks",
+];
 
 test("compare sees a growing cost and a recurring stall", { timeout: 900_000 }, async () => {
   const cwd = folderForTest();
