@@ -44,10 +44,11 @@ interface Result {
   statusReason?: string | undefined;
 }
 
+const tempDirName = mkdtempSync(join(tmpdir(), "holdfast-mutants-"));
+process.once("exit", () => rmSync(tempDirName, { recursive: true, force: true }));
+
 /** Runs Stryker, which mutates only a temporary copy of the checkout. Returns Stryker's status for each mutant. */
 async function testMutants({ tests }: Area, mutants: Mutant[], concurrency: number): Promise<Map<string, Result>> {
-  const tempDirName = mkdtempSync(join(tmpdir(), "holdfast-mutants-"));
-  process.once("exit", () => rmSync(tempDirName, { recursive: true, force: true }));
   process.env.HOLDFAST_MUTANT_TESTS = JSON.stringify(tests);
   const results = await new Stryker({
     mutate: mutants.map(

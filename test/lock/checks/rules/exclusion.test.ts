@@ -399,6 +399,12 @@ describe("the cause of two concurrent lock holders", () => {
     [[2, 305, "t1"], BROKEN],
   );
   rule(
+    "a job that wrote a key of its own is not diagnosed as sharing the first job's token",
+    (more) => again(sent(1, 300, "SET k1 t1 NX PX 1000"), sent(1, 300, "GET k1"), ...more),
+    [[], "same holder"],
+    [[sent(1, 305, "SET k1 t9 PX 1000"), sent(1, 306, "DEL k1")], BROKEN],
+  );
+  rule(
     "two simultaneous holders with the same token are diagnosed as a per-process token only if they are in the same worker",
     (number) =>
       said([hold(1, 100, 600), hold(number, 300, 700, { job: "j2", value: "t1" }), sent(number, 300, "GET k1")]),
