@@ -59,8 +59,8 @@ export async function addJob(
     : deployment.makeTestEnvironment());
   const id = String(number);
   if (work.from === "bullmq") {
-    const { port, host } = deployment.redis;
-    const connect: QueueAccess["connect"] = (ioredis) => new ioredis.default(port, host, SENDS_ONCE);
+    const { port, host, password } = deployment.redis;
+    const connect: QueueAccess["connect"] = (ioredis) => new ioredis.default(port, host, { ...SENDS_ONCE, password });
     const served = listBullQueues(await listKeyCopies(deployment.data.redis)).find(({ name }) => name === work.queue);
     const queue = openQueue(
       { ...work, prefix: work.prefix ?? served?.prefix },
