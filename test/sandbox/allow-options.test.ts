@@ -16,7 +16,8 @@ import { folderForTest } from "../support/run-harness.ts";
 import { forbidNamespaces, harness, hasNamespaces, SYSTEMS } from "../support/sandbox.ts";
 import { project, usersServer } from "../support/simulations/project.ts";
 
-const SERVICE = ["app", "--workers", "1", "--jobs", "2", "--faults", "none", "--request", "GET /"];
+// Without namespaces, runs that serve the usual port of Redis would meet each other there.
+const SERVICE = ["app", "--listen", "0", "--workers", "1", "--jobs", "2", "--faults", "none", "--request", "GET /"];
 const python = findPython();
 
 /** A service that runs `setup` first, and exits if that fails. */
