@@ -74,7 +74,7 @@ describe.each(SYSTEMS)("with %s", (_, chooseSystem) => {
   test("a hard-coded Redis stops the run, even with --network host", async () => {
     const own = await usersServer();
     const cwd = project(serviceAfter(`new (await import("ioredis")).Redis(${own.port}).on("error", () => {});`));
-    const { exitCode, said } = await serve(cwd, ["--network", "host", "--listen", "0"], chooseSystem());
+    const { exitCode, said } = await serve(cwd, ["--network", "host"], chooseSystem());
     expect([exitCode, own.connections]).toEqual([64, 0]);
     expect(said).toContain(`tried to connect to your own Redis at localhost:${own.port}`);
   });

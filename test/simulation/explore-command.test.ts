@@ -165,7 +165,7 @@ test("harness replay --real rejects a file that is not a saved defect, and canno
   writeFileSync(join(cwd, "plan.json"), "{}");
   const { exitCode, stderr } = await startHarness(["replay", "./plan.json", "--real"], cwd);
   expect(exitCode).toBe(64);
-  expect(stderr).toContain("a defect file written by harness explore");
+  expect(stderr).toContain("plan.json is not a plan");
   expect((await startHarness(["replay", "./plan.json", "--real", "--virtual"], cwd)).stderr).toContain("exclusive");
 });
 
