@@ -160,7 +160,7 @@ test.each([
   expect(suspicions.map((one) => one.tag)).not.toContain("hygiene: token used again");
 });
 
-test("harness replay --real rejects a file that is not a saved defect, and cannot be combined with --virtual", async () => {
+test("harness replay --real rejects a file that is not a plan, and cannot be combined with --virtual", async () => {
   const cwd = folderForTest();
   writeFileSync(join(cwd, "plan.json"), "{}");
   const { exitCode, stderr } = await startHarness(["replay", "./plan.json", "--real"], cwd);
