@@ -16,7 +16,7 @@ import { folderForTest } from "../support/run-harness.ts";
 import { forbidNamespaces, harness, hasNamespaces, SYSTEMS } from "../support/sandbox.ts";
 import { project, usersServer } from "../support/simulations/project.ts";
 
-// Without namespaces, runs that serve the usual port of Redis would meet each other there.
+// Without namespaces, concurrent runs would compete for port 6379, so these tests use a free port.
 const SERVICE = ["app", "--listen", "0", "--workers", "1", "--jobs", "2", "--faults", "none", "--request", "GET /"];
 const python = findPython();
 
